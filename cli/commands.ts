@@ -8,9 +8,9 @@ import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
 import { backupStatus, listBackup, verifyBackup } from "./backup/inspect.ts";
 import { restore } from "./backup/restore.ts";
 import {
-  connectFor,
-  FAILED,
-  type Run,
+  type CommandHandler,
+  connectFromArgs,
+  EXIT_FAILED,
   withClient,
   withDataModeCheck,
   withPd,
@@ -22,9 +22,9 @@ import { copy } from "./commands/copy.ts";
 import { cas, count, get, put, remove, scan, ttl } from "./commands/data.ts";
 import { doctor } from "./commands/doctor/doctor.ts";
 import { dump } from "./commands/dump.ts";
-import { exportTo } from "./commands/export.ts";
+import { exportCommand } from "./commands/export.ts";
 import { gc } from "./commands/gc.ts";
-import { importFrom } from "./commands/import.ts";
+import { importCommand } from "./commands/import.ts";
 import { importKv } from "./commands/import_kv.ts";
 import { load } from "./commands/load/load.ts";
 import { locks } from "./commands/locks.ts";
@@ -40,24 +40,30 @@ const RANGE_OPTIONS = {
   "start KEY": "Start of the range (inclusive)",
   "end KEY": "End of the range (exclusive)",
 } as const;
-const TXN = { "txn": "Use transactional data instead of raw data" } as const;
-const CF = { "cf NAME": "Column family (raw data, API V1)" } as const;
-const READ_OPTIONS = { ...TXN, ...CF, "ts TIMESTAMP": "Read timestamp (with --txn; default: now)" } as const;
-const TTL = { "ttl SECONDS": "TTL (raw data)" } as const;
+const TXN_OPTION = { "txn": "Use transactional data instead of raw data" } as const;
+const CF_OPTION = { "cf NAME": "Column family (raw data, API V1)" } as const;
+const READ_OPTIONS = {
+  ...TXN_OPTION,
+  ...CF_OPTION,
+  "ts TIMESTAMP": "Read timestamp (with --txn; default: now)",
+} as const;
+const TTL_OPTION = { "ttl SECONDS": "TTL (raw data)" } as const;
 const SCAN_OPTIONS = {
   ...RANGE_OPTIONS,
   "limit N": "Maximum number of entries (default: 100)",
   "reverse": "Descending key order",
 } as const;
 const ALLOW_MIXED_OPTION = { "allow-mixed": "Skip the check for data of the other mode (API V1)" } as const;
-const KV_PREFIX = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
+const KV_PREFIX_OPTION = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
 
-const runLoad: Run = (args, print) => load(args, () => connectFor(args), print);
-const runTrace: Run = (args, print) => trace(args, (tracer) => connectFor(args, { tracer }), print);
-const runDoctor: Run = async (args, print) => await doctor(args, print) ? 0 : FAILED;
-const runPlayground: Run = async (args) => await (await import("./commands/playground.ts")).playground(args);
-const runHelp: Run = ({ operands }, print) => print(helpText(COMMANDS, operands)).then(() => 0);
-const runCompletion: Run = ({ operands }, print) =>
+const runLoad: CommandHandler = (args, print) => load(args, () => connectFromArgs(args), print);
+const runTrace: CommandHandler = (args, print) =>
+  trace(args, (tracer) => connectFromArgs(args, { tracer }), print);
+const runDoctor: CommandHandler = async (args, print) => await doctor(args, print) ? 0 : EXIT_FAILED;
+const runPlayground: CommandHandler = async (args) =>
+  await (await import("./commands/playground.ts")).playground(args);
+const runHelp: CommandHandler = ({ operands }, print) => print(helpText(COMMANDS, operands)).then(() => 0);
+const runCompletion: CommandHandler = ({ operands }, print) =>
   print(completionScript(COMMANDS, operands[0])).then(() => 0);
 
 const COMMAND_DEFINITIONS = {
@@ -73,7 +79,7 @@ const COMMAND_DEFINITIONS = {
     summary: "Write a value",
     details: "A VALUE of - is read from standard input. Arguments after -- are never options.",
     operands: "KEY VALUE",
-    options: { ...TTL, ...TXN, ...CF, ...ALLOW_MIXED_OPTION },
+    options: { ...TTL_OPTION, ...TXN_OPTION, ...CF_OPTION, ...ALLOW_MIXED_OPTION },
     examples: ["put user/1 Ada", "put session/1 ada --ttl 600", "put flags -- --verbose"],
     isWrite: true,
     run: withClient(put),
@@ -85,8 +91,8 @@ const COMMAND_DEFINITIONS = {
     options: {
       ...RANGE_OPTIONS,
       "yes": "Confirm that EVERY key in the range is deleted",
-      ...TXN,
-      ...CF,
+      ...TXN_OPTION,
+      ...CF_OPTION,
       ...ALLOW_MIXED_OPTION,
     },
     examples: ["delete user/1", "delete --prefix session/ --yes"],
@@ -109,7 +115,7 @@ const COMMAND_DEFINITIONS = {
   "ttl": {
     summary: "Print the remaining TTL of a raw key",
     operands: "KEY",
-    options: CF,
+    options: CF_OPTION,
     examples: ["ttl session/1 --api-version v2"],
     run: withClient(ttl),
   },
@@ -120,8 +126,8 @@ const COMMAND_DEFINITIONS = {
     options: {
       "expect VALUE": "Write only if the key has this value",
       "absent": "Write only if the key does not exist",
-      ...TTL,
-      ...CF,
+      ...TTL_OPTION,
+      ...CF_OPTION,
       ...ALLOW_MIXED_OPTION,
     },
     examples: ["cas leader node-1 --absent", "cas leader node-2 --expect node-1"],
@@ -160,8 +166,8 @@ const COMMAND_DEFINITIONS = {
       "no-ttl": "Discard the TTLs in a dump: even expired entries are stored permanently",
       "skip-rows N": "Resume an interrupted load after N rows",
       "dry-run": "Validate and preview without connecting",
-      ...TXN,
-      ...CF,
+      ...TXN_OPTION,
+      ...CF_OPTION,
       ...ALLOW_MIXED_OPTION,
     },
     examples: ["load users.jsonl", "load people.csv --key-template 'person/{id}' --dry-run"],
@@ -181,7 +187,7 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["txn export orders.tikv --prefix order/", "txn export orders.tikv --resume"],
     isWrite: true,
-    run: withPreparation(exportTo, "txn"),
+    run: withPreparation(exportCommand, "txn"),
   },
   "txn import": {
     summary: "Restore an export and verify it",
@@ -193,7 +199,7 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["txn import orders.tikv"],
     isWrite: true,
-    run: withDataModeCheck(importFrom, "txn-write"),
+    run: withDataModeCheck(importCommand, "txn-write"),
   },
   "backup": {
     summary: "Back up a transactional range continuously to a directory",
@@ -219,7 +225,7 @@ const COMMAND_DEFINITIONS = {
     operands: "DIR",
     options: { "json": "Print JSON, with every file" },
     examples: ["backup list orders.backup"],
-    isLocal: true,
+    isOffline: true,
     run: listBackup,
   },
   "backup status": {
@@ -228,7 +234,7 @@ const COMMAND_DEFINITIONS = {
     operands: "DIR",
     options: { "max-lag DURATION": "The largest acceptable lag (default: any)", "json": "Print JSON" },
     examples: ["backup status orders.backup --max-lag 5m"],
-    isLocal: true,
+    isOffline: true,
     run: backupStatus,
   },
   "backup prune": {
@@ -239,7 +245,7 @@ const COMMAND_DEFINITIONS = {
       "json": "Print JSON",
     },
     examples: ["backup prune orders.backup --retain 7d"],
-    isLocal: true,
+    isOffline: true,
     isWrite: true,
     run: pruneBackup,
   },
@@ -248,7 +254,7 @@ const COMMAND_DEFINITIONS = {
     operands: "DIR",
     options: { "json": "Print JSON" },
     examples: ["backup rebuild orders.backup"],
-    isLocal: true,
+    isOffline: true,
     isWrite: true,
     run: rebuildBackup,
   },
@@ -258,7 +264,7 @@ const COMMAND_DEFINITIONS = {
     operands: "DIR",
     options: { "json": "Print JSON" },
     examples: ["backup verify orders.backup"],
-    isLocal: true,
+    isOffline: true,
     run: verifyBackup,
   },
   "restore": {
@@ -330,7 +336,7 @@ const COMMAND_DEFINITIONS = {
     options: RANGE_OPTIONS,
     examples: ["locks resolve --prefix seat/"],
     isWrite: true,
-    ignores: ["limit", "ts"],
+    toleratedOptions: ["limit", "ts"],
     run: withPreparation(locks, "txn"),
   },
   "mvcc": {
@@ -359,7 +365,7 @@ const COMMAND_DEFINITIONS = {
       ...RANGE_OPTIONS,
       "limit N": "Maximum number of regions (default: 100, or 20 with --top)",
       "top": "List the regions with the most traffic",
-      ...TXN,
+      ...TXN_OPTION,
     },
     examples: ["regions --txn --prefix order/", "regions --top"],
     run: withPd(regions),
@@ -373,20 +379,20 @@ const COMMAND_DEFINITIONS = {
       ...RANGE_OPTIONS,
       "regions N": "Divide the range into N regions (with --txn)",
       "region-mb N": "Divide the range into regions of about N MB (with --txn)",
-      ...TXN,
+      ...TXN_OPTION,
       ...ALLOW_MIXED_OPTION,
     },
     examples: ["split --txn job/3 job/6", "split --txn --prefix job/ --regions 8"],
     isWrite: true,
-    ignores: ["ts"],
+    toleratedOptions: ["ts"],
     run: withPreparation(split),
   },
   "scatter": {
     summary: "Distribute the regions of a range across stores",
-    options: { ...RANGE_OPTIONS, ...TXN },
+    options: { ...RANGE_OPTIONS, ...TXN_OPTION },
     examples: ["scatter --txn --prefix job/"],
     isWrite: true,
-    ignores: ["ts"],
+    toleratedOptions: ["ts"],
     run: withPreparation(scatter),
   },
   "serve-kv": {
@@ -395,7 +401,7 @@ const COMMAND_DEFINITIONS = {
     options: {
       "port PORT": "Port (default: 4512)",
       "host ADDRESS": "Address to bind (default: 127.0.0.1)",
-      ...KV_PREFIX,
+      ...KV_PREFIX_OPTION,
       "gc-keep DURATION": "Run scheduled GC, which DELETES the cluster's MVCC history older than this",
       "gc-every DURATION": "Interval of scheduled GC (default: 10m)",
       ...ALLOW_MIXED_OPTION,
@@ -423,7 +429,7 @@ const COMMAND_DEFINITIONS = {
     details: "For a server, reads the access token from DENO_KV_ACCESS_TOKEN.",
     operands: "FILE|URL",
     options: {
-      ...KV_PREFIX,
+      ...KV_PREFIX_OPTION,
       "replace": "OVERWRITE existing keys that are in the source; other keys are kept",
       ...ALLOW_MIXED_OPTION,
     },
@@ -456,7 +462,7 @@ const COMMAND_DEFINITIONS = {
   "doctor": {
     summary: "Diagnose connectivity and configuration",
     details: "Exits with 3 if a check fails.",
-    options: TXN,
+    options: TXN_OPTION,
     examples: ["doctor --pd 127.0.0.1:2379"],
     run: runDoctor,
   },
@@ -489,7 +495,7 @@ const COMMAND_DEFINITIONS = {
       "playground --data-dir .tikv",
       "playground --api-version v2 --keyspace shop",
     ],
-    isLocal: true,
+    isOffline: true,
     run: runPlayground,
   },
   "completion": {
@@ -498,7 +504,7 @@ const COMMAND_DEFINITIONS = {
     operands: "bash|zsh|fish",
     options: {},
     examples: ["completion bash > tikv.bash"],
-    isLocal: true,
+    isOffline: true,
     run: runCompletion,
   },
   "help": {
@@ -506,7 +512,7 @@ const COMMAND_DEFINITIONS = {
     operands: "[COMMAND…]",
     options: {},
     examples: ["help txn export"],
-    isLocal: true,
+    isOffline: true,
     run: runHelp,
   },
 } as const satisfies CliCommands;
@@ -514,9 +520,9 @@ const COMMAND_DEFINITIONS = {
 /** All commands, in the order that `--help` lists them. */
 export const COMMANDS: CliCommands = COMMAND_DEFINITIONS;
 
-type NameIn<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;
-type NamesIn<Options> = Options extends unknown ? NameIn<keyof Options> : never;
+type OptionNameOf<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;
+type OptionNamesOf<Options> = Options extends unknown ? OptionNameOf<keyof Options> : never;
 
-export type OptionName = NamesIn<
+export type OptionName = OptionNamesOf<
   typeof GLOBAL_OPTIONS | (typeof COMMAND_DEFINITIONS)[keyof typeof COMMAND_DEFINITIONS]["options"]
 >;

@@ -5,15 +5,15 @@ import { TikvError } from "../mod.ts";
 import { VERSION } from "../src/version.ts";
 import { UsageError } from "./args/arguments.ts";
 import { parseCommandLine } from "./args/parse.ts";
-import { FAILED } from "./client/connect.ts";
-import { printable } from "./formats/encoding.ts";
+import { EXIT_FAILED } from "./client/connect.ts";
+import { escapeUnprintable } from "./formats/encoding.ts";
 import { InputError } from "./formats/input.ts";
 import { InterruptedError } from "./terminal/interrupt.ts";
 import { OutputClosedError, type Print, printToConsole } from "./terminal/output.ts";
 
-const UNDETERMINED = 4;
+const EXIT_UNDETERMINED = 4;
 /** The exit code for SIGPIPE (128 + 13). */
-const OUTPUT_CLOSED = 141;
+const EXIT_SIGPIPE = 141;
 
 /**
  * Runs one command line and returns its exit code.
@@ -29,23 +29,23 @@ export async function main(args: readonly string[], print: Print = printToConsol
     for (const name of commandLine.ignored) console.error(`(${commandLine.command} ignores --${name})`);
     return await commandLine.run(commandLine, print);
   } catch (error) {
-    if (error instanceof OutputClosedError) return OUTPUT_CLOSED;
+    if (error instanceof OutputClosedError) return EXIT_SIGPIPE;
     // Escape control characters: messages quote file contents, keys and server responses.
     const message = error instanceof Error ? error.message : String(error);
-    console.error(`tikv: ${message.split("\n").map(printable).join("\n")}`);
+    console.error(`tikv: ${message.split("\n").map(escapeUnprintable).join("\n")}`);
     if (error instanceof InputError) return 2;
     if (error instanceof UsageError || error instanceof TypeError || error instanceof RangeError) {
       console.error(`See tikv ${command}--help`);
       return 2;
     }
     if (error instanceof InterruptedError) return error.exitCode;
-    if (!TikvError.is(error)) return FAILED;
+    if (!TikvError.is(error)) return EXIT_FAILED;
     for (const { reason, count, waitedMs } of error.context.waits ?? []) {
       console.error(`  backed off ${count} times for ${reason}, ${Math.round(waitedMs)} ms in total`);
       if (reason === "tikvDiskFull") {
         console.error("  a store's disk is full or almost full: see tikv doctor");
       }
     }
-    return error.kind === "undetermined" ? UNDETERMINED : FAILED;
+    return error.kind === "undetermined" ? EXIT_UNDETERMINED : EXIT_FAILED;
   }
 }

@@ -29,21 +29,21 @@ export function parseArguments(
   const options: Record<string, string | true | string[]> = {};
   let isAfterDoubleDash = false;
   const remainingArgs = args.values();
-  for (const word of remainingArgs) {
-    assertValidUtf8(word);
-    if (isAfterDoubleDash || !word.startsWith("-") || word === "-" || isNumber(word)) positionals.push(word);
-    else if (word === "--") isAfterDoubleDash = positionals.length > 0;
-    else if (word === "-h") options["help"] = true;
+  for (const arg of remainingArgs) {
+    assertValidUtf8(arg);
+    if (isAfterDoubleDash || !arg.startsWith("-") || arg === "-" || isNumber(arg)) positionals.push(arg);
+    else if (arg === "--") isAfterDoubleDash = positionals.length > 0;
+    else if (arg === "-h") options["help"] = true;
     else {
-      const [, name = "", inlineValue] = /^--([^=]+)(?:=([^]*))?$/.exec(word) ?? [];
+      const [, name = "", inlineValue] = /^--([^=]+)(?:=([^]*))?$/.exec(arg) ?? [];
       const type = Object.hasOwn(types, name) ? types[name] : undefined;
-      if (type === undefined) throw unknownOption(word, name, types);
+      if (type === undefined) throw unknownOptionError(arg, name, types);
       if (type === "flag") {
         if (inlineValue !== undefined) throw new UsageError(`--${name} takes no value, got "${inlineValue}"`);
         options[name] = true;
         continue;
       }
-      const value = inlineValue ?? valueAfter(name, remainingArgs.next().value);
+      const value = inlineValue ?? requireValue(name, remainingArgs.next().value);
       assertValidUtf8(value);
       const previous = options[name];
       options[name] = type === "text" ? value : [...(Array.isArray(previous) ? previous : []), value];
@@ -52,39 +52,43 @@ export function parseArguments(
   return { positionals, options };
 }
 
-function valueAfter(name: string, word: string | undefined): string {
-  if (word === undefined) throw new UsageError(`--${name} needs a value`);
-  if (word !== "-h" && !word.startsWith("--")) return word;
+function requireValue(name: string, arg: string | undefined): string {
+  if (arg === undefined) throw new UsageError(`--${name} needs a value`);
+  if (arg !== "-h" && !arg.startsWith("--")) return arg;
   throw new UsageError(
-    `--${name} needs a value, got the option "${word}"; a value like it: --${name}=${word}`,
+    `--${name} needs a value, got the option "${arg}"; a value like it: --${name}=${arg}`,
   );
 }
 
-function unknownOption(word: string, name: string, types: Readonly<Record<string, OptionType>>): UsageError {
-  const hint = name === "" ? "" : suggestion(name, Object.keys(types), "--");
+function unknownOptionError(
+  arg: string,
+  name: string,
+  types: Readonly<Record<string, OptionType>>,
+): UsageError {
+  const hint = name === "" ? "" : didYouMean(name, Object.keys(types), "--");
   const escapeHint = "to use it as a value, write -- in front of it";
   return new UsageError(
-    `unknown option "${name === "" ? word : `--${name}`}"${
+    `unknown option "${name === "" ? arg : `--${name}`}"${
       hint === "" ? `: ${escapeHint}` : `${hint} Or ${escapeHint}`
     }`,
   );
 }
 
-function isNumber(word: string): boolean {
-  return /^-\.?\d/.test(word);
+function isNumber(arg: string): boolean {
+  return /^-\.?\d/.test(arg);
 }
 
 // Runtimes decode invalid UTF-8 in arguments to U+FFFD, which loses the original bytes.
-function assertValidUtf8(word: string): void {
-  if (!word.includes("\ufffd")) return;
+function assertValidUtf8(arg: string): void {
+  if (!arg.includes("\ufffd")) return;
   throw new UsageError(
-    `"${word}" was not typed in UTF-8, so its bytes are lost: set the terminal to UTF-8, or write the bytes ` +
+    `"${arg}" was not typed in UTF-8, so its bytes are lost: set the terminal to UTF-8, or write the bytes ` +
       "with --keys hex and --values hex",
   );
 }
 
 /** Returns `, did you mean …?` if a known name is similar, or an empty string. */
-export function suggestion(name: string, knownNames: readonly string[], prefix = ""): string {
+export function didYouMean(name: string, knownNames: readonly string[], prefix = ""): string {
   const nearest = nearestName(name, new Set(knownNames));
   return nearest === undefined ? "" : `, did you mean "${prefix}${nearest}"?`;
 }

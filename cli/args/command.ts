@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Command declarations. Parsing, help, shell completion and the reference page are generated from them.
 
-import type { Run } from "../client/connect.ts";
+import type { CommandHandler } from "../client/connect.ts";
 import type { OptionType } from "./arguments.ts";
 
 /**
  * Maps an option spec to its help text. In a spec, `name` is a flag, `name VALUE` takes a value, and `name
  * VALUE…` can be repeated. Lowercase alternatives such as `hex|utf8` are offered by shell completion.
  */
-export type Options = Readonly<Record<string, string>>;
+export type OptionSpecs = Readonly<Record<string, string>>;
 
 export interface CliCommand {
   /** One sentence, without a full stop. */
@@ -16,7 +16,7 @@ export interface CliCommand {
   readonly details?: string;
   /** For example `KEY VALUE`, `KEY…` (one or more) or `[KEY…]`. */
   readonly operands?: string;
-  readonly options: Options;
+  readonly options: OptionSpecs;
   /** Command lines without the program name. */
   readonly examples: readonly string[];
   /**
@@ -25,10 +25,10 @@ export interface CliCommand {
    */
   readonly isWrite?: true;
   /** Inapplicable options that cause only a warning, even with `isWrite`. */
-  readonly ignores?: readonly string[];
+  readonly toleratedOptions?: readonly string[];
   /** The command does not connect to a cluster, so the global options do not apply. */
-  readonly isLocal?: true;
-  readonly run: Run;
+  readonly isOffline?: true;
+  readonly run: CommandHandler;
 }
 
 /** Commands by name; the name of a subcommand has two words. */
@@ -50,17 +50,17 @@ export const GLOBAL_OPTIONS = {
   "json": "Print JSON",
   "help": "Show help",
   "version": "Print the version",
-} as const satisfies Options;
+} as const satisfies OptionSpecs;
 
-export interface Option {
+export interface OptionSpec {
   readonly name: string;
   readonly type: OptionType;
   readonly choices: readonly string[];
 }
 
-export function parseOptionSpecs(options: Options): Option[] {
-  return Object.keys(options).map((syntax) => {
-    const [name = "", value] = syntax.split(" ");
+export function parseOptionSpecs(options: OptionSpecs): OptionSpec[] {
+  return Object.keys(options).map((spec) => {
+    const [name = "", value] = spec.split(" ");
     const type = value === undefined ? "flag" : value.endsWith("…") ? "list" : "text";
     return { name, type, choices: parseChoices(value) };
   });

@@ -2,7 +2,13 @@
 // Shell completion. The scripts are static, so pressing Tab starts no JavaScript runtime.
 
 import { UsageError } from "./arguments.ts";
-import { type CliCommands, GLOBAL_OPTIONS, type Option, parseChoices, parseOptionSpecs } from "./command.ts";
+import {
+  type CliCommands,
+  GLOBAL_OPTIONS,
+  type OptionSpec,
+  parseChoices,
+  parseOptionSpecs,
+} from "./command.ts";
 
 export function completionScript(commands: CliCommands, shell: string | undefined): string {
   const scopes = completionScopes(commands);
@@ -16,7 +22,7 @@ export function completionScript(commands: CliCommands, shell: string | undefine
 interface CompletionScope {
   readonly path: string;
   readonly completions: readonly string[];
-  readonly options: readonly Option[];
+  readonly options: readonly OptionSpec[];
 }
 
 function completionScopes(commands: CliCommands): CompletionScope[] {
@@ -36,14 +42,14 @@ function completionScopes(commands: CliCommands): CompletionScope[] {
           : [...subcommands, ...parseChoices(command?.operands)],
         options: parseOptionSpecs({
           ...command?.options,
-          ...command?.isLocal ? { help: "" } : GLOBAL_OPTIONS,
+          ...command?.isOffline ? { help: "" } : GLOBAL_OPTIONS,
         }),
       };
     }),
   ];
 }
 
-function optionsWithValue(scopes: readonly CompletionScope[]): string[] {
+function valueOptionNames(scopes: readonly CompletionScope[]): string[] {
   return [
     ...new Set(
       scopes.flatMap(({ options }) => options).filter(({ type }) => type !== "flag").map(({ name }) =>
@@ -54,7 +60,7 @@ function optionsWithValue(scopes: readonly CompletionScope[]): string[] {
 }
 
 function bashScript(scopes: readonly CompletionScope[]): string {
-  const valueOptionPattern = optionsWithValue(scopes).join("|");
+  const valueOptionPattern = valueOptionNames(scopes).join("|");
   const branches = scopes.flatMap(({ path, completions, options }) => [
     `"${path}:") offers="${completions.join(" ")}" ;;`,
     `"${path}:-") offers="${options.map(({ name }) => `--${name}`).join(" ")}" ;;`,
@@ -93,7 +99,7 @@ function fishScript(scopes: readonly CompletionScope[]): string {
   set -l scope tikv
   set -l previous ""
   for word in (commandline -opc)
-    if not contains -- $previous ${optionsWithValue(scopes).join(" ")}
+    if not contains -- $previous ${valueOptionNames(scopes).join(" ")}
       and contains -- "$scope $word" ${scopes.map(({ path }) => `"${path}"`).join(" ")}
       set scope "$scope $word"
     end

@@ -3,11 +3,11 @@
 import { physicalMsOf, type Timestamp } from "../../src/types.ts";
 import type { OptionName } from "../commands.ts";
 import { UsageError } from "./arguments.ts";
-import { type CommandLine, textOf } from "./options.ts";
+import { type CommandLine, getStringOption } from "./options.ts";
 
 /** Returns a duration option such as `90s`, `30m`, `24h` or `7d` in milliseconds. */
-export function durationOf(args: CommandLine, name: OptionName): number | undefined {
-  const text = textOf(args, name);
+export function getDurationOption(args: CommandLine, name: OptionName): number | undefined {
+  const text = getStringOption(args, name);
   if (text === undefined) return undefined;
   const ms = parseDuration(text);
   if (ms === undefined) {

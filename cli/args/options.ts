@@ -29,14 +29,14 @@ export interface CommandLine {
   readonly ignored: readonly string[];
 }
 
-export function textOf(args: CommandLine, name: OptionName): string | undefined {
+export function getStringOption(args: CommandLine, name: OptionName): string | undefined {
   const value = args.values[name];
   return typeof value === "string" ? value : undefined;
 }
 
 /** Returns a non-negative number option, or throws a {@linkcode UsageError}. */
-export function numberOf(args: CommandLine, name: OptionName): number | undefined {
-  const text = textOf(args, name);
+export function getNumberOption(args: CommandLine, name: OptionName): number | undefined {
+  const text = getStringOption(args, name);
   if (text === undefined) return undefined;
   const value = Number(text);
   if (text.trim() === "" || !Number.isFinite(value) || value < 0) {
@@ -46,8 +46,8 @@ export function numberOf(args: CommandLine, name: OptionName): number | undefine
 }
 
 /** Returns the PD endpoints from `--pd` or `TIKV_PD_ADDRS`. */
-export function pdAddressesOf(args: CommandLine): string[] {
-  const { endpoints } = targetOf(args);
+export function getPdAddresses(args: CommandLine): string[] {
+  const { endpoints } = parsePdUrl(args);
   if (endpoints === "") {
     throw new UsageError(
       "no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS; a playground listens on 127.0.0.1:2379",
@@ -57,8 +57,8 @@ export function pdAddressesOf(args: CommandLine): string[] {
 }
 
 /** Parses the PD address, which may be a `tikv://` URL with a keyspace. */
-function targetOf(args: CommandLine): TikvUrl {
-  const text = textOf(args, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
+function parsePdUrl(args: CommandLine): TikvUrl {
+  const text = getStringOption(args, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
   const [, name, file] = /[?&](ca|cert|key)=([^&]*)/.exec(text) ?? [];
   if (name !== undefined) {
     throw new UsageError(`the address of PD has "${name}" in it: pass --tls-${name} ${file}`);
@@ -71,16 +71,20 @@ export interface CliConnectOptions extends ConnectOptions {
   readonly apiVersion?: ApiVersion | undefined;
 }
 
-export async function connectOptionsOf(args: CommandLine): Promise<CliConnectOptions> {
-  const [ca, cert, key] = [textOf(args, "tls-ca"), textOf(args, "tls-cert"), textOf(args, "tls-key")];
-  const serverName = textOf(args, "server-name");
+export async function loadConnectOptions(args: CommandLine): Promise<CliConnectOptions> {
+  const [ca, cert, key] = [
+    getStringOption(args, "tls-ca"),
+    getStringOption(args, "tls-cert"),
+    getStringOption(args, "tls-key"),
+  ];
+  const serverName = getStringOption(args, "server-name");
   const hasTls = ca !== undefined || cert !== undefined || key !== undefined || serverName !== undefined;
   const addressPairs = (args.values["address-map"] as string[] | undefined)?.map(parseAddressPair);
   return {
-    apiVersion: apiVersionOf(args),
-    keyspace: textOf(args, "keyspace") ?? targetOf(args).keyspace,
-    timeoutMs: numberOf(args, "timeout-ms"),
-    connectTimeoutMs: numberOf(args, "timeout-ms"),
+    apiVersion: parseApiVersion(args),
+    keyspace: getStringOption(args, "keyspace") ?? parsePdUrl(args).keyspace,
+    timeoutMs: getNumberOption(args, "timeout-ms"),
+    connectTimeoutMs: getNumberOption(args, "timeout-ms"),
     revealKeys: true,
     tls: hasTls ? { ...await loadTlsFiles({ ca, cert, key }), serverName } : undefined,
     observe: runsUntilStopped(args) ? createConnectionLog() : undefined,
@@ -111,8 +115,8 @@ function parseAddressPair(text: string): [advertised: string, dialled: string] {
   );
 }
 
-function apiVersionOf(args: CommandLine): ApiVersion | undefined {
-  const text = textOf(args, "api-version")?.toLowerCase();
+function parseApiVersion(args: CommandLine): ApiVersion | undefined {
+  const text = getStringOption(args, "api-version")?.toLowerCase();
   switch (text) {
     case undefined:
       return undefined;
@@ -130,10 +134,10 @@ function apiVersionOf(args: CommandLine): ApiVersion | undefined {
 }
 
 /** Returns the range given by `--prefix`, or by `--start` and `--end`; undefined if none is set. */
-export function rangeOf(args: CommandLine): RangeInput | undefined {
-  const prefix = textOf(args, "prefix");
-  const start = textOf(args, "start");
-  const end = textOf(args, "end");
+export function parseRange(args: CommandLine): RangeInput | undefined {
+  const prefix = getStringOption(args, "prefix");
+  const start = getStringOption(args, "start");
+  const end = getStringOption(args, "end");
   if (prefix !== undefined) {
     if (start !== undefined || end !== undefined) {
       throw new UsageError("--prefix cannot be combined with --start and --end");
@@ -172,16 +176,18 @@ async function loadTlsFiles(paths: TlsPaths): Promise<TransportTlsOptions> {
     }
   }
   const warn = createWarningLog();
-  let current = initialFiles;
+  let currentFiles = initialFiles;
   const reload = async (): Promise<TransportTlsMaterial> => {
     try {
-      const next = { ...initialFiles, ...await readFiles(reloadablePaths) };
-      if (TLS_FILES.some((name) => next[name] !== current[name])) readTlsMaterial(next);
-      current = next;
+      const reloadedFiles = { ...initialFiles, ...await readFiles(reloadablePaths) };
+      if (TLS_FILES.some((name) => reloadedFiles[name] !== currentFiles[name])) {
+        readTlsMaterial(reloadedFiles);
+      }
+      currentFiles = reloadedFiles;
     } catch (error) {
       warn(`keeping the previous certificates: ${error instanceof Error ? error.message : error}`);
     }
-    return current;
+    return currentFiles;
   };
   try {
     readTlsMaterial(initialFiles);

@@ -1,20 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // Matches arguments against the declared commands.
 
-import type { Run } from "../client/connect.ts";
+import type { CommandHandler } from "../client/connect.ts";
 import { COMMANDS } from "../commands.ts";
-import { ENCODINGS, quoted, type TextEncoding } from "../formats/encoding.ts";
-import { type Arguments, parseArguments, suggestion, UsageError } from "./arguments.ts";
+import { ENCODINGS, quoteForMessage, type TextEncoding } from "../formats/encoding.ts";
+import { type Arguments, didYouMean, parseArguments, UsageError } from "./arguments.ts";
 import { type CliCommand, GLOBAL_OPTIONS, parseOptionSpecs } from "./command.ts";
-import { type CommandLine, numberOf } from "./options.ts";
+import { type CommandLine, getNumberOption } from "./options.ts";
 
 /** Parses and validates the arguments, or throws a {@linkcode UsageError}. */
-export function parseCommandLine(args: readonly string[]): CommandLine & { readonly run: Run } {
+export function parseCommandLine(args: readonly string[]): CommandLine & { readonly run: CommandHandler } {
   // Task runners insert a leading `--`.
   const isPlayground = args[args[0] === "--" ? 1 : 0] === "playground";
   const { positionals, options } = tokenize(args, isPlayground);
   const isHelp = positionals.length === 0 || options["help"] === true || options["version"] === true;
-  const [name, command] = commandOf(isHelp ? ["help"] : positionals);
+  const [name, command] = findCommand(isHelp ? ["help"] : positionals);
   if (name === "playground" && !isPlayground) {
     throw new UsageError("playground must be the first argument: tikv playground --stores 3");
   }
@@ -22,15 +22,15 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
     command: name,
     operands: isHelp ? positionals : positionals.slice(name.split(" ").length),
     values: options as CommandLine["values"],
-    keyEncoding: encodingOf("keys", options["keys"]) ?? "typed",
-    valueEncoding: encodingOf("values", options["values"]) ?? "text",
+    keyEncoding: parseEncoding("keys", options["keys"]) ?? "typed",
+    valueEncoding: parseEncoding("values", options["values"]) ?? "text",
     isJson: options["json"] === true,
-    ignored: name === "help" ? [] : ignoredOptions(name, command, Object.keys(options)),
+    ignored: name === "help" ? [] : findIgnoredOptions(name, command, Object.keys(options)),
     run: command.run,
   };
   // Validate numbers before connecting.
-  for (const number of ["timeout-ms", "ttl", "limit", "skip-rows", "wait-ms"] as const) {
-    numberOf(commandLine, number);
+  for (const optionName of ["timeout-ms", "ttl", "limit", "skip-rows", "wait-ms"] as const) {
+    getNumberOption(commandLine, optionName);
   }
   assertOperands(commandLine, command);
   return commandLine;
@@ -47,24 +47,26 @@ function tokenize(args: readonly string[], isPlayground: boolean): Arguments {
   return parseArguments(args, Object.fromEntries(options.map(({ name, type }) => [name, type])));
 }
 
-function commandOf([first = "", second]: readonly string[]): [name: string, command: CliCommand] {
-  const group = Object.entries(COMMANDS).filter(([name]) => name.split(" ")[0] === first);
+function findCommand([firstArg = "", secondArg]: readonly string[]): [name: string, command: CliCommand] {
+  const group = Object.entries(COMMANDS).filter(([name]) => name.split(" ")[0] === firstArg);
   const findByName = (commandName: string): [string, CliCommand] | undefined =>
     group.find(([name]) => name === commandName);
-  const match = findByName(`${first} ${second}`) ?? findByName(first) ??
-    findByName(`${first} ${second ?? "list"}`);
+  const match = findByName(`${firstArg} ${secondArg}`) ?? findByName(firstArg) ??
+    findByName(`${firstArg} ${secondArg ?? "list"}`);
   if (match !== undefined) return match;
   if (group.length === 0) {
     const names = Object.keys(COMMANDS).map((name) => name.replace(/ .*/, ""));
-    throw new UsageError(`unknown command ${quoted(first)}${suggestion(first, names)}`);
+    throw new UsageError(`unknown command ${quoteForMessage(firstArg)}${didYouMean(firstArg, names)}`);
   }
-  const usages = group.map(([name, { operands = "" }]) => `${name.slice(first.length)} ${operands}`.trim());
-  throw new UsageError(`${first} takes ${usages.join(" or ")}`);
+  const usages = group.map(([name, { operands = "" }]) =>
+    `${name.slice(firstArg.length)} ${operands}`.trim()
+  );
+  throw new UsageError(`${firstArg} takes ${usages.join(" or ")}`);
 }
 
-function ignoredOptions(
+function findIgnoredOptions(
   name: string,
-  { options, isWrite, ignores = [] }: CliCommand,
+  { options, isWrite, toleratedOptions = [] }: CliCommand,
   operandValues: readonly string[],
 ): string[] {
   // Wrapper scripts pass --txn, --yes and --cf to every command, so these are never an error.
@@ -74,10 +76,11 @@ function ignoredOptions(
     ...parseOptionSpecs({ ...GLOBAL_OPTIONS, ...options }).map((option) => option.name),
   ];
   const ignored = operandValues.filter((option) => !acceptedNames.includes(option));
-  const rejected = isWrite && ignored.find((option) => option !== "cf" && !ignores.includes(option));
-  if (rejected === undefined) return ignored;
+  const rejectedOption = isWrite &&
+    ignored.find((option) => option !== "cf" && !toleratedOptions.includes(option));
+  if (rejectedOption === undefined) return ignored;
   throw new UsageError(
-    `${name} does not take --${rejected}${rejected === "ts" ? ": --ts is for reading only" : ""}`,
+    `${name} does not take --${rejectedOption}${rejectedOption === "ts" ? ": --ts is for reading only" : ""}`,
   );
 }
 
@@ -86,23 +89,23 @@ function assertOperands(
   { operands, options }: CliCommand,
 ): void {
   const operandNames = operands?.split(" ") ?? [];
-  if (operandValues.length < operandNames.filter((word) => !word.startsWith("[")).length) {
+  if (operandValues.length < operandNames.filter((operandName) => !operandName.startsWith("[")).length) {
     throw new UsageError(`${command} needs ${operands}`);
   }
   if (operandValues.length <= operandNames.length || operands?.includes("…")) return;
-  const advice = operandNames.includes("VALUE")
+  const hint = operandNames.includes("VALUE")
     ? ": quote a value that contains spaces"
     : "start KEY" in options
     ? ": a range is given with --prefix, or --start and --end"
     : "";
   throw new UsageError(
     `${command} takes ${operands ?? "no arguments"}, got ${
-      operandValues.slice(0, 4).map(quoted).join(" ")
-    }${advice}`,
+      operandValues.slice(0, 4).map(quoteForMessage).join(" ")
+    }${hint}`,
   );
 }
 
-function encodingOf(
+function parseEncoding(
   name: string,
   value: string | boolean | readonly string[] | undefined,
 ): TextEncoding | undefined {

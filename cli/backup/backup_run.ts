@@ -25,7 +25,7 @@ import { Retention } from "./retention.ts";
 import { withRetry } from "./retrying.ts";
 import { checkSnapshot, SnapshotWriter } from "./snapshot_writer.ts";
 import { SourceMonitor } from "./source_monitor.ts";
-import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
+import { allFilesOfChain, findChain, latestTs } from "./windows.ts";
 
 export interface RunSettings {
   readonly isOnce: boolean;
@@ -70,7 +70,7 @@ export class BackupRun {
   #barrierTs = 0n;
   #stallTimer: ReturnType<typeof setTimeout> | undefined;
   #changeCount = 0;
-  #omissionCheck = { changes: 0, at: -Infinity };
+  #lastOmissionCheck = { changes: 0, at: -Infinity };
   #filesCheckedAt = performance.now();
 
   constructor(
@@ -97,11 +97,11 @@ export class BackupRun {
   async run(): Promise<void> {
     let hasLog = false;
     try {
-      this.#resetStall();
+      this.#resetStallTimer();
       await this.#prepare();
       await this.#openLog();
       hasLog = true;
-      await this.#followFeed();
+      await this.#runFeed();
       await this.#checkOmissions();
       await this.#log.rotate();
       await this.#retention.apply(this.#signal);
@@ -130,13 +130,13 @@ export class BackupRun {
     await backup.recover();
     await this.#retention.apply(signal);
     if (this.#needsSnapshot) return;
-    const chain = chainTo(backup.manifest, latestTs(backup.manifest));
-    const faults = chain === undefined
+    const chain = findChain(backup.manifest, latestTs(backup.manifest));
+    const corruptions = chain === undefined
       ? [{ message: "The log has a gap after the latest snapshot" }]
       : [...(await verifyFiles(backup, allFilesOfChain(chain), { untilTs: chain.toTs, signal })).values()];
-    if (faults.length === 0) return;
-    const advice = "Pass --snapshot to continue from a new snapshot";
-    throw new InputError([...faults.map(({ message }) => message), advice].join("\n"));
+    if (corruptions.length === 0) return;
+    const hint = "Pass --snapshot to continue from a new snapshot";
+    throw new InputError([...corruptions.map(({ message }) => message), hint].join("\n"));
   }
 
   /**
@@ -177,7 +177,7 @@ export class BackupRun {
     }
   }
 
-  async #followFeed(): Promise<void> {
+  async #runFeed(): Promise<void> {
     const { omitted, range } = this.#backup.manifest;
     for (const kind of omitted) warn(formatOmission(kind, { range, action: "backed up" }));
     if (this.#settings.isOnce) this.#targetTs = await this.#currentTs();
@@ -218,8 +218,8 @@ export class BackupRun {
       ) {
         await this.#checkpoint(rotationTs);
       }
-      const isDue = performance.now() - savedAt >= CHECKPOINT_MS;
-      if (isDue && completeTs >= appendedTs && completeTs > backup.manifest.checkpointTs) {
+      const needsCheckpoint = performance.now() - savedAt >= CHECKPOINT_MS;
+      if (needsCheckpoint && completeTs >= appendedTs && completeTs > backup.manifest.checkpointTs) {
         await this.#checkpoint(completeTs);
         savedAt = performance.now();
         await this.#checkFiles();
@@ -244,9 +244,9 @@ export class BackupRun {
   }
 
   async #checkpoint(ts: Timestamp): Promise<void> {
-    const { changes, at } = this.#omissionCheck;
+    const { changes, at } = this.#lastOmissionCheck;
     if (this.#changeCount > changes && performance.now() - at >= FILE_CHECK_INTERVAL_MS) {
-      this.#omissionCheck = { changes: this.#changeCount, at: performance.now() };
+      this.#lastOmissionCheck = { changes: this.#changeCount, at: performance.now() };
       await this.#checkOmissions();
     }
     await this.#sourceMonitor.sync(ts, this.#signal);
@@ -260,11 +260,11 @@ export class BackupRun {
   }
 
   #recordProgress(): Promise<void> {
-    this.#resetStall();
+    this.#resetStallTimer();
     return this.#barrier.advance(this.#barrierTs = this.#oldestNeededTs);
   }
 
-  #resetStall(): void {
+  #resetStallTimer(): void {
     if (!this.#settings.isOnce) return;
     clearTimeout(this.#stallTimer);
     const message = `The backup has made no progress for ${formatDuration(STALL_TIMEOUT_MS)}`;
@@ -293,7 +293,7 @@ export class BackupRun {
    */
   async #checkFiles(): Promise<void> {
     if (this.#task !== undefined || performance.now() - this.#filesCheckedAt < FILE_CHECK_INTERVAL_MS) return;
-    const chain = chainTo(this.#backup.manifest, latestTs(this.#backup.manifest));
+    const chain = findChain(this.#backup.manifest, latestTs(this.#backup.manifest));
     for (
       const { message } of await checkFileSizes(
         this.#backup,
@@ -311,10 +311,10 @@ export class BackupRun {
     const { manifest } = this.#backup;
     const ts = manifest.snapshots.at(-1)?.ts;
     return this.#isSnapshotRequested || manifest.pendingTs !== undefined || ts === undefined ||
-      this.#retention.damaged.has(ts) || gapsAfter(manifest, ts).length > 0;
+      this.#retention.corruptSnapshots.has(ts) || gapsAfter(manifest, ts).length > 0;
   }
 
-  get #isSnapshotDue(): boolean {
+  get #needsPeriodicSnapshot(): boolean {
     const { snapshots, checkpointTs } = this.#backup.manifest;
     const ts = snapshots.at(-1)?.ts ?? checkpointTs;
     // With --once, take at most one periodic snapshot.
@@ -328,8 +328,8 @@ export class BackupRun {
    */
   async #scheduleTask(): Promise<void> {
     if (this.#task !== undefined) return;
-    if (this.#retention.isDue) return this.#startTask(this.#retention.apply(this.#signal));
-    if (this.#sourceMonitor.isDeleting || !(this.#needsSnapshot || this.#isSnapshotDue)) return;
+    if (this.#retention.hasExpiredFiles) return this.#startTask(this.#retention.apply(this.#signal));
+    if (this.#sourceMonitor.isDeleting || !(this.#needsSnapshot || this.#needsPeriodicSnapshot)) return;
     // Never snapshot a past timestamp: a range deletion may have erased its history.
     const ts = this.#backup.manifest.pendingTs ?? await this.#currentTs();
     this.#isSnapshotScanned = false;
@@ -358,7 +358,7 @@ export class BackupRun {
     ) {
       await delay(POLL_MS);
     }
-    return hasCaughtUp() && this.#task === undefined && !this.#needsSnapshot && !this.#isSnapshotDue;
+    return hasCaughtUp() && this.#task === undefined && !this.#needsSnapshot && !this.#needsPeriodicSnapshot;
   }
 
   /**
@@ -392,7 +392,7 @@ export class BackupRun {
     if (isInGap()) return await this.#discardSnapshot();
     const { isChecked, mismatch } = await checkSnapshot(backup, { ts, parts: writer.parts }, {
       signal,
-      onProgress: () => this.#resetStall(),
+      onProgress: () => this.#resetStallTimer(),
     });
     if (mismatch !== undefined) {
       // The write that bypassed the log may have happened during the scan, so discard the snapshot too.
@@ -421,7 +421,7 @@ export class BackupRun {
 
   #currentTs(): Promise<Timestamp> {
     const signal = this.#signal;
-    return withRetry(() => this.#client.pd.timestamp({ signal }), { subject: "the backup", signal });
+    return withRetry(() => this.#client.pd.timestamp({ signal }), { operationName: "the backup", signal });
   }
 
   async #shutDown(hasLog: boolean): Promise<string> {

@@ -14,7 +14,7 @@ export class BackupBarrier {
   readonly #client: Client;
   readonly #name: string;
   readonly releaseOnExit: boolean;
-  #progress: { readonly ts: Timestamp; readonly at: number } | undefined;
+  #lastProgress: { readonly ts: Timestamp; readonly at: number } | undefined;
   #isSaved = false;
   #nextRenewalAt = 0;
   #pendingWrite: Promise<void> = Promise.resolve();
@@ -33,7 +33,7 @@ export class BackupBarrier {
   /** Records progress and the oldest timestamp that the backup still needs. */
   async advance(ts: Timestamp): Promise<void> {
     const at = performance.now();
-    [this.#progress, this.#isSaved] = [{ ts, at }, false];
+    [this.#lastProgress, this.#isSaved] = [{ ts, at }, false];
     if (at < this.#nextRenewalAt) return;
     const intervalMs = Math.min(this.ttlMs / 3, RENEW_INTERVAL_MS);
     this.#nextRenewalAt = at + intervalMs;
@@ -65,7 +65,7 @@ export class BackupBarrier {
   }
 
   get #remainingMs(): number {
-    return (this.#progress?.at ?? -Infinity) + this.ttlMs - performance.now();
+    return (this.#lastProgress?.at ?? -Infinity) + this.ttlMs - performance.now();
   }
 
   /**
@@ -73,10 +73,10 @@ export class BackupBarrier {
    */
   #write(): Promise<void> {
     const write = async (): Promise<void> => {
-      const progress = this.#progress;
+      const progress = this.#lastProgress;
       const ttlMs = Math.max(Math.ceil(this.#remainingMs), MIN_TTL_MS);
       await (await this.#client.acquireGcBarrier({ name: this.#name, ts: progress?.ts, ttlMs })).detach();
-      this.#isSaved = progress === this.#progress;
+      this.#isSaved = progress === this.#lastProgress;
     };
     return this.#pendingWrite = this.#pendingWrite.then(write, write);
   }

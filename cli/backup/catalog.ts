@@ -19,9 +19,9 @@ import {
   type Manifest,
   type SnapshotFile,
 } from "./manifest.ts";
-import { directoryIdOf, readManifestFile, type StoredManifest } from "./manifest_file.ts";
-import { FORMAT_1_MANIFEST, MANIFEST, parseName, TAIL } from "./names.ts";
-import { FileFault } from "./segment.ts";
+import { readDirectoryId, readManifestFile, type StoredManifest } from "./manifest_file.ts";
+import { FORMAT_1_MANIFEST_FILE, MANIFEST_FILE, parseFileName, TAIL_FILE } from "./names.ts";
+import { BackupFileError } from "./segment.ts";
 import { scanSegment, type SegmentScan } from "./segment_scan.ts";
 import type { Corruption, CorruptionsByFile } from "./windows.ts";
 
@@ -30,13 +30,13 @@ export interface Catalog extends Backup {
   /** The format version of the manifest on disk; undefined if it is missing or corrupt. */
   readonly version: number | undefined;
   /** Missing files, and corruption in the manifest or in files that it does not list, such as the tail. */
-  readonly faults: CorruptionsByFile;
+  readonly corruptions: CorruptionsByFile;
   /** Warnings that the directory was copied while the backup was running. */
   readonly warnings: readonly string[];
 }
 
 /** Returns the DIR operand. */
-export function directoryOf({ command, operands: [directory = ""] }: CommandLine): string {
+export function getDirectoryOperand({ command, operands: [directory = ""] }: CommandLine): string {
   if (directory === "") throw new UsageError(`${command} needs DIR`);
   if (!/^[a-z][a-z\d+.-]+:\/\//i.test(directory)) return directory;
   throw new UsageError(
@@ -45,67 +45,78 @@ export function directoryOf({ command, operands: [directory = ""] }: CommandLine
 }
 
 /** Reads an existing backup. With `ignoreMissingFiles`, manifest entries without a file are dropped. */
-export async function readBackup(directory: string, options: FindOptions = {}): Promise<Catalog> {
+export async function readBackup(directory: string, options: ReadBackupOptions = {}): Promise<Catalog> {
   const catalog = await findBackup(directory, options);
-  if (catalog === undefined) throw new InputError(`"${directory}" is not a backup: ${MANIFEST} is missing`);
+  if (catalog === undefined) {
+    throw new InputError(`"${directory}" is not a backup: ${MANIFEST_FILE} is missing`);
+  }
   return catalog;
 }
 
-interface FindOptions {
-  readonly trustsFiles?: boolean | undefined;
+interface ReadBackupOptions {
+  readonly ignoreMissingFiles?: boolean | undefined;
 }
 
 /** Reads a backup; undefined if the directory has none. */
-export async function findBackup(directory: string, options: FindOptions = {}): Promise<Catalog | undefined> {
+export async function findBackup(
+  directory: string,
+  options: ReadBackupOptions = {},
+): Promise<Catalog | undefined> {
   for (let attempt = 1; attempt < MAX_LOAD_ATTEMPTS; attempt++) {
     // A running backup may create, rename or delete a file between two of the reads.
     const catalog = await load(directory, options).catch((error) => {
-      if (!(error instanceof FileFault)) throw error;
+      if (!(error instanceof BackupFileError)) throw error;
       return false as const;
     });
-    if (catalog === undefined || (catalog && catalog.faults.size === 0)) return catalog;
+    if (catalog === undefined || (catalog && catalog.corruptions.size === 0)) return catalog;
   }
   return await load(directory, options);
 }
 
-async function load(directory: string, { trustsFiles = false }: FindOptions): Promise<Catalog | undefined> {
+async function load(
+  directory: string,
+  { ignoreMissingFiles = false }: ReadBackupOptions,
+): Promise<Catalog | undefined> {
   // List the directory last, so that the listing includes every segment sealed before the manifest and the
   // tail were read.
-  const [stored, fault] = await tryReadManifest(join(directory, MANIFEST));
-  const tail = await scanSegment(join(directory, TAIL));
+  const [storedManifest, fileError] = await tryReadManifest(join(directory, MANIFEST_FILE));
+  const tail = await scanSegment(join(directory, TAIL_FILE));
   const names = await listFileNames(directory);
-  const index = stored ?? (await tryReadManifest(join(directory, FORMAT_1_MANIFEST)))[0];
+  const index = storedManifest ?? (await tryReadManifest(join(directory, FORMAT_1_MANIFEST_FILE)))[0];
   const listedNames = new Set(index && filesOf(index).map(({ name }) => name));
   const scans: SegmentScan[] = [];
   for (const name of names) {
-    const type = listedNames.has(name) ? undefined : parseName(name)?.type;
+    const type = listedNames.has(name) ? undefined : parseFileName(name)?.type;
     if (type === "log" || type === "snapshot") scans.push(await scanSegment(join(directory, name)));
   }
-  if (names.has(TAIL)) scans.push(tail);
+  if (names.has(TAIL_FILE)) scans.push(tail);
   const source = index ?? scans.findLast(({ header }) => header !== undefined)?.header;
   if (source === undefined) {
-    if (names.has(MANIFEST)) throw fault;
+    if (names.has(MANIFEST_FILE)) throw fileError;
     return undefined;
   }
   // Format 1 required copying in a fixed order, so its manifest is never newer than the files.
-  const isOriginal = stored !== undefined &&
-    (stored.tikvBackup === 1 || (!trustsFiles && stored.directoryId === await directoryIdOf(directory)));
-  const listing = new Listing(directory, { names, source, isOriginal });
-  if (fault !== undefined) {
-    const message = `${fault.message}; it is not needed, and tikv backup rebuild rewrites it`;
-    if (names.has(MANIFEST)) listing.faults.set(MANIFEST, { message });
-    else listing.warnings.push(message);
+  const isOriginal = storedManifest !== undefined &&
+    (storedManifest.tikvBackup === 1 ||
+      (!ignoreMissingFiles && storedManifest.directoryId === await readDirectoryId(directory)));
+  const reconciler = new ManifestReconciler(directory, { names, source, isOriginal });
+  if (fileError !== undefined) {
+    const message = `${fileError.message}; it is not needed, and tikv backup rebuild rewrites it`;
+    if (names.has(MANIFEST_FILE)) reconciler.corruptions.set(MANIFEST_FILE, { message });
+    else reconciler.warnings.push(message);
   }
-  const manifest = listing.manifestOf({ index, stored, scans });
-  const { faults, warnings } = listing;
-  return { directory, manifest, version: stored?.tikvBackup, faults, warnings };
+  const manifest = reconciler.reconcile({ index, stored: storedManifest, scans });
+  const { corruptions, warnings } = reconciler;
+  return { directory, manifest, version: storedManifest?.tikvBackup, corruptions, warnings };
 }
 
-async function tryReadManifest(path: string): Promise<[StoredManifest, undefined] | [undefined, FileFault]> {
+async function tryReadManifest(
+  path: string,
+): Promise<[StoredManifest, undefined] | [undefined, BackupFileError]> {
   try {
     return [await readManifestFile(path), undefined];
   } catch (error) {
-    if (!(error instanceof FileFault)) throw error;
+    if (!(error instanceof BackupFileError)) throw error;
     return [undefined, error];
   }
 }
@@ -121,7 +132,7 @@ async function listFileNames(directory: string): Promise<ReadonlySet<string>> {
   }
 }
 
-interface ListingOptions {
+interface ReconcilerOptions {
   readonly names: ReadonlySet<string>;
   readonly source: BackupSource;
   /** Whether this is the original directory rather than a copy. If so, a missing file means data loss. */
@@ -129,30 +140,30 @@ interface ListingOptions {
 }
 
 /** Reconciles a manifest with the files. */
-class Listing {
-  readonly faults = new Map<string, Corruption>();
+class ManifestReconciler {
+  readonly corruptions = new Map<string, Corruption>();
   readonly warnings: string[] = [];
   readonly #directory: string;
-  readonly #options: ListingOptions;
+  readonly #options: ReconcilerOptions;
 
-  constructor(directory: string, options: ListingOptions) {
+  constructor(directory: string, options: ReconcilerOptions) {
     this.#directory = directory;
     this.#options = options;
   }
 
-  manifestOf(
-    { index, stored, scans }: Record<"index" | "stored", StoredManifest | undefined> & {
+  reconcile(
+    { index, stored: storedManifest, scans }: Record<"index" | "stored", StoredManifest | undefined> & {
       readonly scans: SegmentScan[];
     },
   ): Manifest {
     const { clusterId, keyspace, range, prefix, barrier } = this.#options.source;
-    const ownScans = scans.filter((scan) => this.#belongsToBackup(scan));
-    const scannedLogs = ownScans.flatMap(logOf);
+    const matchingScans = scans.filter((scan) => this.#belongsToBackup(scan));
+    const scannedLogs = matchingScans.flatMap(toLogFile);
     const { snapshots, logs } = this.#filterPresent({
-      snapshots: [...index?.snapshots ?? [], ...ownScans.flatMap(snapshotOf)].sort((a, b) =>
+      snapshots: [...index?.snapshots ?? [], ...matchingScans.flatMap(toSnapshotFile)].sort((a, b) =>
         Number(a.ts - b.ts)
       ),
-      logs: [...index?.logs ?? [], ...scannedLogs.filter(({ name }) => name !== TAIL)].sort((a, b) =>
+      logs: [...index?.logs ?? [], ...scannedLogs.filter(({ name }) => name !== TAIL_FILE)].sort((a, b) =>
         Number(a.fromTs - b.fromTs)
       ),
     });
@@ -164,33 +175,37 @@ class Listing {
     // In a copy, the tail may be older than the sealed segments, or follow a segment that was sealed after
     // the copy listed the directory.
     const tail = scannedLogs.find(({ name, fromTs, toTs }) =>
-      name === TAIL && toTs >= sealedTs &&
+      name === TAIL_FILE && toTs >= sealedTs &&
       (this.#options.isOriginal || fromTs <= sealedTs || fromTs <= (snapshotTs ?? fromTs))
     );
     const endTs = tail?.toTs ?? sealedTs;
-    const reachedTs = stored !== undefined && stored.checkpointTs > endTs ? stored.checkpointTs : endTs;
+    const reachedTs = storedManifest !== undefined && storedManifest.checkpointTs > endTs
+      ? storedManifest.checkpointTs
+      : endTs;
     // Format 1 has no tail, and its checkpoint can be past the logs.
-    const checkpointTs = stored?.tikvBackup === 1 ? reachedTs : endTs;
-    if (checkpointTs < reachedTs && snapshotTs !== undefined) this.#reportShortLog({ endTs, reachedTs });
-    const notes = mergeGapRecords([
+    const checkpointTs = storedManifest?.tikvBackup === 1 ? reachedTs : endTs;
+    if (checkpointTs < reachedTs && snapshotTs !== undefined) this.#reportTruncatedLog({ endTs, reachedTs });
+    const coverageRecords = mergeGapRecords([
       ...index === undefined ? [] : [index],
-      ...ownScans.flatMap((scan) => scan.notes),
+      ...matchingScans.flatMap((scan) => scan.coverageRecords),
     ]);
-    const pendingTs = stored?.pendingTs;
+    const pendingTs = storedManifest?.pendingTs;
     return {
       ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, snapshots },
       pendingTs: pendingTs !== undefined && pendingTs > (snapshotTs ?? 0n) ? pendingTs : undefined,
       logs: tail === undefined ? logs : [...logs, tail],
-      gaps: gapsAfter(notes, snapshots[0]?.ts ?? 0n),
-      omitted: notes.omitted,
+      gaps: gapsAfter(coverageRecords, snapshots[0]?.ts ?? 0n),
+      omitted: coverageRecords.omitted,
     };
   }
 
-  #belongsToBackup({ header, file: { name }, fault, checkpoint }: SegmentScan): boolean {
+  #belongsToBackup({ header, file: { name }, fileError, checkpoint }: SegmentScan): boolean {
     const isSameBackup = header?.barrier === this.#options.source.barrier;
     const path = join(this.#directory, name);
-    const { message } = fault ?? new FileFault(path, "belongs to another backup");
-    if (fault !== undefined || !isSameBackup) this.faults.set(name, { message, intactTs: checkpoint?.ts });
+    const { message } = fileError ?? new BackupFileError(path, "belongs to another backup");
+    if (fileError !== undefined || !isSameBackup) {
+      this.corruptions.set(name, { message, intactTs: checkpoint?.ts });
+    }
     return isSameBackup;
   }
 
@@ -200,16 +215,18 @@ class Listing {
    */
   #filterPresent(files: Pick<Manifest, "snapshots" | "logs">): Pick<Manifest, "snapshots" | "logs"> {
     const { names, isOriginal } = this.#options;
-    const missing = filesOf(files).map(({ name }) => name).filter((name) => !names.has(name));
+    const missingNames = filesOf(files).map(({ name }) => name).filter((name) => !names.has(name));
     if (isOriginal) {
-      for (const name of missing) {
-        this.faults.set(name, new FileFault(join(this.#directory, name), "is missing"));
+      for (const name of missingNames) {
+        this.corruptions.set(name, new BackupFileError(join(this.#directory, name), "is missing"));
       }
       return files;
     }
-    if (missing.length > 0) {
+    if (missingNames.length > 0) {
       this.warnings.push(
-        `${missing.length} listed files are missing, such as ${missing.at(-1)}: ${INCOMPLETE_COPY_HINT}`,
+        `${missingNames.length} listed files are missing, such as ${
+          missingNames.at(-1)
+        }: ${INCOMPLETE_COPY_HINT}`,
       );
     }
     return {
@@ -218,16 +235,19 @@ class Listing {
     };
   }
 
-  #reportShortLog({ endTs, reachedTs }: Record<"endTs" | "reachedTs", Timestamp>): void {
+  #reportTruncatedLog({ endTs, reachedTs }: Record<"endTs" | "reachedTs", Timestamp>): void {
     const description = `the log ends at ${formatTime(endTs)}, but had reached ${formatTime(reachedTs)}`;
     if (!this.#options.isOriginal) return void this.warnings.push(`${description}: ${INCOMPLETE_COPY_HINT}`);
-    if (this.faults.has(TAIL)) return;
-    const { message } = new FileFault(join(this.#directory, TAIL), `is missing or truncated: ${description}`);
-    this.faults.set(TAIL, { message, intactTs: endTs });
+    if (this.corruptions.has(TAIL_FILE)) return;
+    const { message } = new BackupFileError(
+      join(this.#directory, TAIL_FILE),
+      `is missing or truncated: ${description}`,
+    );
+    this.corruptions.set(TAIL_FILE, { message, intactTs: endTs });
   }
 }
 
-function snapshotOf({ file, header }: SegmentScan): SnapshotFile[] {
+function toSnapshotFile({ file, header }: SegmentScan): SnapshotFile[] {
   if (header?.type !== "snapshot") return [];
   const { ts, parts, isChecked } = header;
   return [{ ...file, entries: parts.reduce((sum, { entries }) => sum + entries, 0), ts, parts, isChecked }];
@@ -237,10 +257,10 @@ function snapshotOf({ file, header }: SegmentScan): SnapshotFile[] {
  * A sealed segment covers the interval in its file name, even if corrupt. The tail covers only up to its last
  * intact checkpoint.
  */
-function logOf({ file, header, checkpoint }: SegmentScan): LogFile[] {
+function toLogFile({ file, header, checkpoint }: SegmentScan): LogFile[] {
   if (header?.type !== "log") return [];
   const { fromTs } = header;
-  if (file.name !== TAIL) return [{ ...file, fromTs, toTs: parseName(file.name)?.toTs ?? fromTs }];
+  if (file.name !== TAIL_FILE) return [{ ...file, fromTs, toTs: parseFileName(file.name)?.toTs ?? fromTs }];
   const { ts: toTs = fromTs, entries = 0 } = checkpoint ?? {};
   return [{ ...file, sha256: "", entries, fromTs, toTs }];
 }

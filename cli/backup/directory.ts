@@ -9,11 +9,11 @@ import type { DirectoryLock } from "./lock.ts";
 import { type Backup, filesOf, type Manifest } from "./manifest.ts";
 import { writeDurably, writeManifestFile } from "./manifest_file.ts";
 import {
-  FORMAT_1_MANIFEST,
+  FORMAT_1_MANIFEST_FILE,
   isFormat1,
-  MANIFEST,
+  MANIFEST_FILE,
   type ParsedFileName,
-  parseName,
+  parseFileName,
   snapshotName,
 } from "./names.ts";
 
@@ -22,10 +22,12 @@ export async function prepareDirectory(directory: string): Promise<void> {
   if (await findBackup(directory) !== undefined) return;
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const foreignFile = (await readdir(directory)).find((name) =>
-    !name.startsWith(".") && name !== "lost+found" && !name.startsWith(MANIFEST)
+    !name.startsWith(".") && name !== "lost+found" && !name.startsWith(MANIFEST_FILE)
   );
   if (foreignFile === undefined) return;
-  throw new InputError(`"${directory}" contains "${foreignFile}" but no ${MANIFEST}: use an empty directory`);
+  throw new InputError(
+    `"${directory}" contains "${foreignFile}" but no ${MANIFEST_FILE}: use an empty directory`,
+  );
 }
 
 /** Holds the manifest of a backup and serializes its writes. */
@@ -74,12 +76,12 @@ export class BackupDirectory implements Backup {
     const names = new Set((await readdir(this.directory)).sort());
     const referencedNames = new Set(filesOf(this.manifest).map(({ name }) => name));
     for (const name of names) {
-      const file = referencedNames.has(name) ? undefined : parseName(name);
+      const file = referencedNames.has(name) ? undefined : parseFileName(name);
       if (file === undefined || (file.type === "part" && file.ts === this.manifest.pendingTs)) continue;
       if (shouldDelete(file, names)) await this.#remove(name);
     }
-    if (!this.#hasFormat1 && ![...names].some((name) => parseName(name) && isFormat1(name))) {
-      await this.#remove(FORMAT_1_MANIFEST);
+    if (!this.#hasFormat1 && ![...names].some((name) => parseFileName(name) && isFormat1(name))) {
+      await this.#remove(FORMAT_1_MANIFEST_FILE);
     }
   }
 
@@ -103,8 +105,8 @@ export class BackupDirectory implements Backup {
   async #upgrade(): Promise<void> {
     await this.remove(({ type }) => type === "format 1");
     await writeDurably(
-      join(this.directory, FORMAT_1_MANIFEST),
-      await readFile(join(this.directory, MANIFEST)),
+      join(this.directory, FORMAT_1_MANIFEST_FILE),
+      await readFile(join(this.directory, MANIFEST_FILE)),
     );
   }
 

@@ -7,18 +7,18 @@ import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { decodeBinary } from "../formats/export_format.ts";
-import { megabytes, StatusLine } from "../terminal/progress.ts";
+import { formatMegabytes, StatusLine } from "../terminal/progress.ts";
 import type { SortedPages } from "../transfer/compare.ts";
-import { type Backup, type BackupFile, bytesOf, type LogFile } from "./manifest.ts";
-import { isFormat1, TAIL } from "./names.ts";
-import { checkpointOf, decodeEntries, readHeader } from "./payloads.ts";
-import { FileFault, type SegmentFrame, SegmentReader } from "./segment.ts";
+import { type Backup, type BackupFile, type LogFile, totalBytesOf } from "./manifest.ts";
+import { isFormat1, TAIL_FILE } from "./names.ts";
+import { decodeCheckpoint, decodeEntries, readHeader } from "./payloads.ts";
+import { BackupFileError, type SegmentFrame, SegmentReader } from "./segment.ts";
 import {
-  type Chain,
-  chainTo,
   type Corruption,
   type CorruptionsByFile,
   filesOfChain,
+  findChain,
+  type RestoreChain,
   withoutCorruptFiles,
 } from "./windows.ts";
 
@@ -54,9 +54,9 @@ export async function verifyFiles(
   files: readonly BackupFile[],
   options: FileReadOptions = {},
 ): Promise<Map<string, Corruption>> {
-  const faults = new Map<string, Corruption>();
+  const corruptions = new Map<string, Corruption>();
   const status = new StatusLine();
-  const total = megabytes(bytesOf(files));
+  const total = formatMegabytes(totalBytesOf(files));
   let bytes = 0;
   try {
     for (const file of files) {
@@ -66,36 +66,36 @@ export async function verifyFiles(
           const frameOrChunk of (isFormat1(file.name) ? readFormat1 : readFrames)(backup, file, options)
         ) {
           if ("kind" in frameOrChunk && frameOrChunk.kind === "checkpoint") {
-            intactTs = checkpointOf(frameOrChunk.payload);
+            intactTs = decodeCheckpoint(frameOrChunk.payload);
           }
           bytes += ("kind" in frameOrChunk ? frameOrChunk.payload : frameOrChunk).length;
-          status.show(() => `verified: ${megabytes(bytes)} of ${total}`);
+          status.show(() => `verified: ${formatMegabytes(bytes)} of ${total}`);
         }
       } catch (error) {
-        if (!(error instanceof FileFault)) throw error;
-        faults.set(file.name, { message: error.message, intactTs });
+        if (!(error instanceof BackupFileError)) throw error;
+        corruptions.set(file.name, { message: error.message, intactTs });
       }
     }
   } finally {
     status.end();
   }
-  return faults;
+  return corruptions;
 }
 
 /** Finds immutable files that are missing or truncated, using only `stat`. */
 export async function checkFileSizes(
   { directory }: Backup,
   files: readonly BackupFile[],
-): Promise<FileFault[]> {
-  const faults: FileFault[] = [];
-  for (const file of files.filter(({ name }) => name !== TAIL)) {
+): Promise<BackupFileError[]> {
+  const corruptions: BackupFileError[] = [];
+  for (const file of files.filter(({ name }) => name !== TAIL_FILE)) {
     const path = join(directory, file.name);
     await stat(path).then(
-      ({ size }) => size < file.bytes && faults.push(sizeFault(path, size, file)),
-      (cause) => faults.push(FileFault.of(path, cause)),
+      ({ size }) => size < file.bytes && corruptions.push(sizeMismatchError(path, size, file)),
+      (cause) => corruptions.push(BackupFileError.of(path, cause)),
     );
   }
-  return faults;
+  return corruptions;
 }
 
 async function* readFrames(
@@ -107,7 +107,7 @@ async function* readFrames(
     ? undefined
     : untilTs !== undefined && untilTs <= file.toTs
     ? untilTs
-    : file.name === TAIL
+    : file.name === TAIL_FILE
     ? file.toTs
     : undefined;
   if ("fromTs" in file && file.fromTs === file.toTs) return;
@@ -117,12 +117,12 @@ async function* readFrames(
     for (let frame; (frame = await reader.next()) !== undefined;) {
       signal?.throwIfAborted();
       yield frame;
-      if (frame.kind === "checkpoint") reachedTs = checkpointOf(frame.payload);
+      if (frame.kind === "checkpoint") reachedTs = decodeCheckpoint(frame.payload);
       if (endTs !== undefined && reachedTs >= endTs) return;
     }
-    if (reader.size !== file.bytes) throw sizeFault(reader.path, reader.size, file);
+    if (reader.size !== file.bytes) throw sizeMismatchError(reader.path, reader.size, file);
     if (reader.sha256 !== file.sha256 || ("toTs" in file && reachedTs !== file.toTs)) {
-      throw reader.damage("it is truncated, or is not the file that was written");
+      throw reader.corruptionError("it is truncated, or is not the file that was written");
     }
   } finally {
     await reader.close();
@@ -137,13 +137,13 @@ async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<
     reader = await SegmentReader.open(join(backup.directory, file.name));
     const header = await readHeader(reader);
     if (header.barrier !== backup.manifest.barrier) {
-      throw new FileFault(reader.path, "belongs to another backup");
+      throw new BackupFileError(reader.path, "belongs to another backup");
     }
     if (fromTs === (header.type === "log" ? header.fromTs : undefined)) return reader;
-    throw reader.damage("its header does not match its name");
+    throw reader.corruptionError("its header does not match its name");
   } catch (error) {
     await reader?.close();
-    if (file.name !== TAIL) throw error;
+    if (file.name !== TAIL_FILE) throw error;
     // A running backup may have sealed and renamed the tail.
     const name = (await readdir(backup.directory)).find((name) => name.startsWith(`log-${fromTs}-`));
     if (name === undefined) throw error;
@@ -158,10 +158,10 @@ async function* readFormat1(
   { signal }: FileReadOptions,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const path = join(directory, file.name);
-  const { size } = await stat(path).catch((cause) => Promise.reject(FileFault.of(path, cause)));
+  const { size } = await stat(path).catch((cause) => Promise.reject(BackupFileError.of(path, cause)));
   // The last log can be longer than recorded: it may have changes after its last checkpoint.
   const isLast = file.name === manifest.logs.findLast(({ name }) => isFormat1(name))?.name;
-  if (size < file.bytes || (size > file.bytes && !isLast)) throw sizeFault(path, size, file);
+  if (size < file.bytes || (size > file.bytes && !isLast)) throw sizeMismatchError(path, size, file);
   const hash = createHash("sha256");
   if (file.bytes > 0) {
     try {
@@ -172,14 +172,14 @@ async function* readFormat1(
       }
     } catch (cause) {
       signal?.throwIfAborted();
-      throw FileFault.of(path, cause);
+      throw BackupFileError.of(path, cause);
     }
   }
-  if (hash.digest("hex") !== file.sha256) throw new FileFault(path, "is damaged: SHA-256 mismatch");
+  if (hash.digest("hex") !== file.sha256) throw new BackupFileError(path, "is damaged: SHA-256 mismatch");
 }
 
-function sizeFault(path: string, size: number, { bytes }: BackupFile): FileFault {
-  return new FileFault(path, `is damaged: it has ${size} bytes, expected ${bytes}`);
+function sizeMismatchError(path: string, size: number, { bytes }: BackupFile): BackupFileError {
+  return new BackupFileError(path, `is damaged: it has ${size} bytes, expected ${bytes}`);
 }
 
 /** Finds a verified chain for `ts`, falling back to older snapshots. Also returns the corruptions found. */
@@ -187,16 +187,16 @@ export async function findIntactChain(
   backup: Backup,
   ts: Timestamp,
   { signal }: { readonly signal: AbortSignal },
-): Promise<{ readonly chain: Chain | undefined; readonly faults: CorruptionsByFile }> {
-  const faults = new Map<string, Corruption>();
+): Promise<{ readonly chain: RestoreChain | undefined; readonly corruptions: CorruptionsByFile }> {
+  const corruptions = new Map<string, Corruption>();
   for (;;) {
-    const chain = chainTo(withoutCorruptFiles(backup.manifest, faults), ts);
-    if (chain === undefined) return { chain, faults };
-    const newFaults = await verifyFiles(backup, filesOfChain(chain), { untilTs: ts, signal });
-    if (newFaults.size === 0) return { chain, faults };
+    const chain = findChain(withoutCorruptFiles(backup.manifest, corruptions), ts);
+    if (chain === undefined) return { chain, corruptions };
+    const newCorruptions = await verifyFiles(backup, filesOfChain(chain), { untilTs: ts, signal });
+    if (newCorruptions.size === 0) return { chain, corruptions };
     // A log that fails verification twice is dropped entirely.
-    for (const [name, fault] of newFaults) {
-      faults.set(name, faults.has(name) ? { message: fault.message } : fault);
+    for (const [name, corruption] of newCorruptions) {
+      corruptions.set(name, corruptions.has(name) ? { message: corruption.message } : corruption);
     }
   }
 }

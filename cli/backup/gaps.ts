@@ -2,10 +2,10 @@
 
 import { formatTime } from "../args/duration.ts";
 import { formatRange } from "../args/options.ts";
-import type { Gap, Manifest, Notes } from "./manifest.ts";
+import type { CoverageRecords, Gap, Manifest } from "./manifest.ts";
 
 /** Merges gap and omission records. If a gap was recorded twice, the record that ends later wins. */
-export function mergeGapRecords(records: readonly Notes[]): Notes {
+export function mergeGapRecords(records: readonly CoverageRecords[]): CoverageRecords {
   const gaps = new Map<string, Gap>();
   for (const gap of records.flatMap((record) => record.gaps)) {
     const key = `${gap.cause} ${gap.fromTs} ${gap.range && formatRange(gap.range)}`;
@@ -18,7 +18,7 @@ export function mergeGapRecords(records: readonly Notes[]): Notes {
 }
 
 /** Returns the gaps that end after a snapshot, and so limit its restorable window. */
-export function gapsAfter({ gaps }: Pick<Notes, "gaps">, snapshotTs: bigint): Gap[] {
+export function gapsAfter({ gaps }: Pick<CoverageRecords, "gaps">, snapshotTs: bigint): Gap[] {
   return gaps.filter(({ toTs }) => toTs > snapshotTs);
 }
 
@@ -27,7 +27,9 @@ export function formatGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">):
   const nextSnapshot = snapshots.find(({ ts }) => ts >= gap.toTs);
   const end = nextSnapshot === undefined ? "until the next snapshot" : `to ${formatTime(nextSnapshot.ts)}`;
   const detail = gap.detail ?? (gap.range && formatRange(gap.range));
-  return `The log has a gap from ${formatTime(gap.fromTs)} ${end}: ${CAUSES[gap.cause] ?? gap.cause}` +
+  return `The log has a gap from ${formatTime(gap.fromTs)} ${end}: ${
+    GAP_CAUSE_MESSAGES[gap.cause] ?? gap.cause
+  }` +
     (detail === undefined ? "" : ` (${detail})`);
 }
 
@@ -35,7 +37,7 @@ export function formatGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">):
 export const UNVERIFIED_WARNING =
   "a restore may not reflect a range deletion by another client, an ingestion or a late commit";
 
-const CAUSES = {
+const GAP_CAUSE_MESSAGES = {
   "gc": "GC had passed the end of the log",
   "range-deletion": "a range deletion bypassed it",
   "late-commit": "an out-of-order change was committed below its checkpoint",

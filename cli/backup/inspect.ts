@@ -2,42 +2,42 @@
 // `tikv backup list`, `backup status` and `backup verify`. All are offline and read-only.
 
 import { physicalMsOf } from "../../mod.ts";
-import { durationOf, formatTime } from "../args/duration.ts";
+import { formatTime, getDurationOption } from "../args/duration.ts";
 import { type CommandLine, formatRange } from "../args/options.ts";
-import { printable } from "../formats/encoding.ts";
+import { escapeUnprintable } from "../formats/encoding.ts";
 import { formatScope } from "../formats/export_manifest.ts";
 import { warn } from "../terminal/log.ts";
-import { json, type Print, table } from "../terminal/output.ts";
-import { megabytes } from "../terminal/progress.ts";
-import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
+import { formatJson, formatTable, type Print } from "../terminal/output.ts";
+import { formatMegabytes } from "../terminal/progress.ts";
+import { type Catalog, getDirectoryOperand, readBackup } from "./catalog.ts";
 import { checkFileSizes, verifyFiles } from "./files.ts";
 import { formatGap, gapsAfter, UNVERIFIED_WARNING } from "./gaps.ts";
-import { type BackupFile, bytesOf, filesOf, type Manifest } from "./manifest.ts";
-import { TAIL } from "./names.ts";
+import { type BackupFile, filesOf, type Manifest, totalBytesOf } from "./manifest.ts";
+import { TAIL_FILE } from "./names.ts";
 import { formatOmission } from "./omissions.ts";
 import {
-  chainTo,
-  coverageGapsOf,
   filesOfChain,
+  findChain,
+  findCoverageGaps,
   formatWindows,
   latestTs,
+  restorableWindows,
+  type TimestampWindow,
   unverifiedWindows,
-  type Window,
-  windowsOf,
   withoutCorruptFiles,
 } from "./windows.ts";
 
 /** Prints the restorable windows and the gaps, without reading the files that the manifest lists. */
 export async function listBackup(args: CommandLine, print: Print): Promise<number> {
-  const { manifest, faults } = await openCatalog(args);
+  const { manifest, corruptions } = await openCatalog(args);
   const { clusterId, keyspace, range, barrier, pendingTs, snapshots, logs, omitted } = manifest;
-  const windows = windowsOf(withoutCorruptFiles(manifest, faults));
+  const windows = restorableWindows(withoutCorruptFiles(manifest, corruptions));
   const unverified = unverifiedWindows(manifest, windows);
-  for (const { message } of faults.values()) warn(message);
+  for (const { message } of corruptions.values()) warn(message);
   if (args.isJson) {
     const gaps = gapsToJson(manifest);
     await print(
-      json({
+      formatJson({
         clusterId,
         keyspace,
         barrier,
@@ -52,12 +52,14 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
     );
     return 0;
   }
-  await print(printable(`Backup of ${formatRange(range)} in ${formatScope(manifest)}`));
-  const size = (files: readonly BackupFile[]): string => megabytes(bytesOf(files));
-  const pending = pendingTs === undefined ? "" : `; incomplete snapshot: ${formatTime(pendingTs)}`;
+  await print(escapeUnprintable(`Backup of ${formatRange(range)} in ${formatScope(manifest)}`));
+  const size = (files: readonly BackupFile[]): string => formatMegabytes(totalBytesOf(files));
+  const pendingSnapshotText = pendingTs === undefined
+    ? ""
+    : `; incomplete snapshot: ${formatTime(pendingTs)}`;
   await print(
     `Snapshots: ${snapshots.length} (${size(filesOf({ snapshots, logs: [] }))}); ` +
-      `logs: ${logs.length} (${size(logs)})${pending}`,
+      `logs: ${logs.length} (${size(logs)})${pendingSnapshotText}`,
   );
   const lastVerified = snapshots.findLast(({ isChecked }) => isChecked);
   await print(
@@ -69,10 +71,10 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
   await print(
     rows.length === 0
       ? NOTHING_RESTORABLE_MESSAGE
-      : table(["restorable from", "until", "first timestamp", "last timestamp"], rows),
+      : formatTable(["restorable from", "until", "first timestamp", "last timestamp"], rows),
   );
   if (unverified.length > 0) await print(formatUnverified(unverified));
-  for (const note of notesOf(manifest)) await print(printable(note));
+  for (const warningText of formatWarnings(manifest)) await print(escapeUnprintable(warningText));
   return 0;
 }
 
@@ -81,15 +83,15 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
  * required file is missing, or the lag exceeds `--max-lag`.
  */
 export async function backupStatus(args: CommandLine, print: Print): Promise<number> {
-  const maxLagMs = durationOf(args, "max-lag") ?? Infinity;
+  const maxLagMs = getDurationOption(args, "max-lag") ?? Infinity;
   const backup = await openCatalog(args);
   const { manifest } = backup;
-  const chain = chainTo(manifest, latestTs(manifest));
-  const sizeFaults = chain === undefined ? [] : await checkFileSizes(backup, filesOfChain(chain));
-  const toTs = windowsOf(withoutCorruptFiles(manifest, backup.faults)).at(-1)?.toTs;
+  const chain = findChain(manifest, latestTs(manifest));
+  const sizeErrors = chain === undefined ? [] : await checkFileSizes(backup, filesOfChain(chain));
+  const toTs = restorableWindows(withoutCorruptFiles(manifest, backup.corruptions)).at(-1)?.toTs;
   const lagMs = toTs === undefined ? undefined : Math.max(0, Date.now() - physicalMsOf(toTs));
   const problems = [
-    ...[...sizeFaults, backup.faults.get(TAIL)].flatMap((fault) => fault?.message ?? []),
+    ...[...sizeErrors, backup.corruptions.get(TAIL_FILE)].flatMap((corruption) => corruption?.message ?? []),
     ...lagMs === undefined
       ? [NOTHING_RESTORABLE_MESSAGE]
       : lagMs > maxLagMs
@@ -101,11 +103,18 @@ export async function backupStatus(args: CommandLine, print: Print): Promise<num
   if (args.isJson) {
     const time = toTs === undefined ? null : formatTime(toTs);
     await print(
-      json({ isHealthy: problems.length === 0, lagSeconds, time, timestamp: toTs ?? null, problems, gaps }),
+      formatJson({
+        isHealthy: problems.length === 0,
+        lagSeconds,
+        time,
+        timestamp: toTs ?? null,
+        problems,
+        gaps,
+      }),
     );
   } else {
     if (toTs !== undefined) await print(`lag: ${lagSeconds} s; restorable until ${formatTime(toTs)}`);
-    for (const problem of [...problems, ...gaps]) await print(printable(problem));
+    for (const problem of [...problems, ...gaps]) await print(escapeUnprintable(problem));
   }
   return problems.length === 0 ? 0 : 1;
 }
@@ -117,14 +126,19 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
   const catalog = await openCatalog(args);
   const { manifest } = catalog;
   const files = filesOf(manifest);
-  const readFaults = await verifyFiles(catalog, files);
+  const readErrors = await verifyFiles(catalog, files);
   // A running backup may have deleted files for retention during the verification.
   const names = new Set(filesOf((await readBackup(catalog.directory)).manifest).map(({ name }) => name));
-  const faultsByFile = new Map([...[...readFaults].filter(([name]) => names.has(name)), ...catalog.faults]);
-  const faults = [...faultsByFile.values()].map(({ message }) => message);
-  const windows = windowsOf(withoutCorruptFiles(manifest, new Map([...readFaults, ...faultsByFile])));
+  const corruptionsByFile = new Map([
+    ...[...readErrors].filter(([name]) => names.has(name)),
+    ...catalog.corruptions,
+  ]);
+  const faults = [...corruptionsByFile.values()].map(({ message }) => message);
+  const windows = restorableWindows(
+    withoutCorruptFiles(manifest, new Map([...readErrors, ...corruptionsByFile])),
+  );
   const unverified = unverifiedWindows(manifest, windows);
-  for (const gap of coverageGapsOf(manifest)) {
+  for (const gap of findCoverageGaps(manifest)) {
     if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= gap.fromTs && gap.fromTs < toTs)) continue;
     faults.push(`The log has a gap from ${formatWindows([gap])}: files are missing`);
   }
@@ -134,10 +148,10 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
   if (args.isJson) {
     const [gaps, { omitted }] = [gapsToJson(manifest), manifest];
     await print(
-      json({
+      formatJson({
         isValid,
         files: files.length,
-        bytes: bytesOf(files),
+        bytes: totalBytesOf(files),
         faults,
         windows,
         unconfirmed: unverified,
@@ -146,9 +160,13 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
       }),
     );
   } else {
-    for (const text of new Set([...faults, ...notesOf(manifest)])) await print(printable(text));
-    const intactFiles = files.filter(({ name }) => !readFaults.has(name) && !faultsByFile.has(name));
-    await print(`${intactFiles.length} of ${files.length} files verified, ${megabytes(bytesOf(files))}`);
+    for (const text of new Set([...faults, ...formatWarnings(manifest)])) {
+      await print(escapeUnprintable(text));
+    }
+    const intactFiles = files.filter(({ name }) => !readErrors.has(name) && !corruptionsByFile.has(name));
+    await print(
+      `${intactFiles.length} of ${files.length} files verified, ${formatMegabytes(totalBytesOf(files))}`,
+    );
     if (unverified.length > 0) await print(formatUnverified(unverified));
     await print(windows.length === 0 ? NOTHING_RESTORABLE_MESSAGE : `restorable: ${formatWindows(windows)}`);
   }
@@ -156,7 +174,7 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
 }
 
 async function openCatalog(args: CommandLine): Promise<Catalog> {
-  const catalog = await readBackup(directoryOf(args));
+  const catalog = await readBackup(getDirectoryOperand(args));
   for (const warning of catalog.warnings) warn(warning);
   return catalog;
 }
@@ -172,11 +190,11 @@ function gapsToJson(manifest: Manifest): object[] {
   });
 }
 
-function formatUnverified(windows: readonly Window[]): string {
+function formatUnverified(windows: readonly TimestampWindow[]): string {
   return `Not confirmed by a later snapshot: ${formatWindows(windows)} (${UNVERIFIED_WARNING})`;
 }
 
-function notesOf(manifest: Manifest): string[] {
+function formatWarnings(manifest: Manifest): string[] {
   const { gaps, omitted, range } = manifest;
   return [
     ...gaps.map((gap) => formatGap(gap, manifest)),

@@ -8,16 +8,16 @@ import type { Entry, Timestamp } from "../../mod.ts";
 import { renameDurably } from "../transfer/files.ts";
 import type { KeyWrite } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
-import type { LogFile, Notes } from "./manifest.ts";
-import { logName, TAIL } from "./names.ts";
+import type { CoverageRecords, LogFile } from "./manifest.ts";
+import { logName, TAIL_FILE } from "./names.ts";
 import {
   BLOCK_BYTES,
-  checkpointPayload,
-  entriesPayload,
-  headerPayload,
-  jsonPayload,
-  logRecord,
-  recentNotes,
+  encodeCheckpoint,
+  encodeEntries,
+  encodeHeader,
+  encodeJson,
+  encodeLogRecord,
+  recentCoverageRecords,
 } from "./payloads.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
@@ -28,7 +28,7 @@ interface Tail {
   readonly openedAt: number;
   entries: number;
   /** The gaps and omissions last written to the file. */
-  notes: Notes;
+  coverageRecords: CoverageRecords;
 }
 
 /** Appends changes to the log of a backup. They become restorable at the next checkpoint. */
@@ -45,7 +45,7 @@ export class BackupLogWriter {
   /** Appends changes with one commit timestamp. Timestamps must not decrease between calls. */
   async append(commitTs: bigint, writes: readonly KeyWrite[]): Promise<void> {
     for (const { key, value } of writes) {
-      const record = logRecord(commitTs, value);
+      const record = encodeLogRecord(commitTs, value);
       this.#buffer.push({ key, value: record });
       this.#bufferedBytes += key.length + record.length;
       if (this.#bufferedBytes >= BLOCK_BYTES) await this.#flush();
@@ -61,14 +61,15 @@ export class BackupLogWriter {
     const { manifest } = this.#backup;
     // Write the gap records before the checkpoint, so that a copy of the file never has a checkpoint past an
     // unrecorded gap.
-    if (manifest.gaps !== tail.notes.gaps || manifest.omitted !== tail.notes.omitted) {
-      await tail.writer.append("notes", jsonPayload(recentNotes(manifest)));
-      tail.notes = manifest;
+    if (manifest.gaps !== tail.coverageRecords.gaps || manifest.omitted !== tail.coverageRecords.omitted) {
+      await tail.writer.append("notes", encodeJson(recentCoverageRecords(manifest)));
+      tail.coverageRecords = manifest;
     }
-    await tail.writer.append("checkpoint", checkpointPayload(toTs));
+    await tail.writer.append("checkpoint", encodeCheckpoint(toTs));
     await tail.writer.sync();
     this.#publish(tail, toTs);
-    const isFull = tail.writer.bytes >= SEGMENT_BYTES || performance.now() - tail.openedAt >= SEGMENT_MS;
+    const isFull = tail.writer.bytes >= MAX_SEGMENT_BYTES ||
+      performance.now() - tail.openedAt >= MAX_SEGMENT_AGE_MS;
     if (isFull || this.#isSnapshotTs(toTs)) await this.rotate();
   }
 
@@ -83,10 +84,16 @@ export class BackupLogWriter {
     const sealedTs = await this.#seal({ isForced: restartTs !== undefined });
     const [fromTs, toTs] = [restartTs ?? sealedTs, restartTs ?? this.#backup.manifest.checkpointTs];
     const { manifest } = this.#backup;
-    const path = join(directory, TAIL);
-    const writer = await SegmentWriter.create(path, headerPayload(manifest, { type: "log", fromTs }));
-    const tail = this.#tail = { writer, fromTs, openedAt: performance.now(), entries: 0, notes: manifest };
-    if (toTs > fromTs) await writer.append("checkpoint", checkpointPayload(toTs));
+    const path = join(directory, TAIL_FILE);
+    const writer = await SegmentWriter.create(path, encodeHeader(manifest, { type: "log", fromTs }));
+    const tail = this.#tail = {
+      writer,
+      fromTs,
+      openedAt: performance.now(),
+      entries: 0,
+      coverageRecords: manifest,
+    };
+    if (toTs > fromTs) await writer.append("checkpoint", encodeCheckpoint(toTs));
     await writer.publish(path);
     this.#publish(tail, toTs);
     await this.#backup.save();
@@ -101,12 +108,12 @@ export class BackupLogWriter {
   /** Seals the tail after reading it back, and returns the end timestamp of the sealed segments. */
   async #seal({ isForced }: { readonly isForced: boolean }): Promise<Timestamp> {
     const { directory, manifest } = this.#backup;
-    const { fromTs, toTs } = manifest.logs.find(({ name }) => name === TAIL) ?? {};
+    const { fromTs, toTs } = manifest.logs.find(({ name }) => name === TAIL_FILE) ?? {};
     if (fromTs === undefined || toTs === undefined || toTs === fromTs) return manifest.checkpointTs;
-    const path = join(directory, TAIL);
-    const { checkpoint, fault } = await scanSegment(path);
+    const path = join(directory, TAIL_FILE);
+    const { checkpoint, fileError } = await scanSegment(path);
     if (checkpoint === undefined || checkpoint.ts < toTs) {
-      throw new Error(fault?.message ?? `"${path}" was truncated while the backup was writing it`);
+      throw new Error(fileError?.message ?? `"${path}" was truncated while the backup was writing it`);
     }
     const { ts, ...content } = checkpoint;
     this.#backup.set({ checkpointTs: ts });
@@ -125,11 +132,13 @@ export class BackupLogWriter {
   }
 
   #publish({ writer: { bytes }, fromTs, entries }: Tail, toTs: Timestamp): void {
-    this.#replaceTail({ name: TAIL, bytes, sha256: "", entries, fromTs, toTs });
+    this.#replaceTail({ name: TAIL_FILE, bytes, sha256: "", entries, fromTs, toTs });
   }
 
   #replaceTail(log: LogFile): void {
-    const sealedLogs = this.#backup.manifest.logs.filter(({ name }) => name !== TAIL && name !== log.name);
+    const sealedLogs = this.#backup.manifest.logs.filter(({ name }) =>
+      name !== TAIL_FILE && name !== log.name
+    );
     this.#backup.set({ logs: [...sealedLogs, log], checkpointTs: log.toTs });
   }
 
@@ -138,12 +147,12 @@ export class BackupLogWriter {
     if (tail === undefined) throw new TypeError("The log is closed");
     await this.#backup.lock.assertHeld();
     if (this.#buffer.length === 0) return tail;
-    await tail.writer.append("entries", entriesPayload(this.#buffer));
+    await tail.writer.append("entries", encodeEntries(this.#buffer));
     tail.entries += this.#buffer.length;
     [this.#buffer, this.#bufferedBytes] = [[], 0];
     return tail;
   }
 }
 
-const SEGMENT_BYTES = 16_000_000;
-const SEGMENT_MS = 300_000;
+const MAX_SEGMENT_BYTES = 16_000_000;
+const MAX_SEGMENT_AGE_MS = 300_000;

@@ -48,7 +48,7 @@ export interface Gap {
 export type Omission = "index" | "expiry" | "queue";
 
 /** The known gaps and omissions of a backup. */
-export interface Notes {
+export interface CoverageRecords {
   readonly gaps: readonly Gap[];
   readonly omitted: readonly Omission[];
 }
@@ -63,7 +63,7 @@ export interface BackupSource extends ClusterScope {
 }
 
 /** The files of a backup and its resume position. */
-export interface Manifest extends BackupSource, Notes {
+export interface Manifest extends BackupSource, CoverageRecords {
   /** The end of the log. */
   readonly checkpointTs: Timestamp;
   /** The timestamp of a snapshot that is not complete yet. */
@@ -87,6 +87,6 @@ export function filesOf({ snapshots, logs }: Pick<Manifest, "snapshots" | "logs"
   return [...snapshots.flatMap((snapshot) => [snapshot, ...snapshot.parts]), ...logs];
 }
 
-export function bytesOf(files: readonly BackupFile[]): number {
+export function totalBytesOf(files: readonly BackupFile[]): number {
   return files.reduce((sum, { bytes }) => sum + bytes, 0);
 }

@@ -7,10 +7,10 @@ import { join } from "node:path";
 import { parseHex } from "../../src/bytes/hex.ts";
 import { replaceFile } from "../transfer/files.ts";
 import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
-import { MANIFEST, parseName, TAIL } from "./names.ts";
-import { FORMAT_VERSION, parseStored, toStoredJson, unsupportedVersionError } from "./payloads.ts";
-import { FileFault, temporaryPath } from "./segment.ts";
-import { coverageGapsOf } from "./windows.ts";
+import { MANIFEST_FILE, parseFileName, TAIL_FILE } from "./names.ts";
+import { FORMAT_VERSION, parseStoredJson, toStoredJson, unsupportedVersionError } from "./payloads.ts";
+import { BackupFileError, temporaryPath } from "./segment.ts";
+import { findCoverageGaps } from "./windows.ts";
 
 export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
@@ -20,7 +20,7 @@ export interface StoredManifest extends Manifest {
 
 /** Throws a {@linkcode BackupFileError} if the manifest is missing or corrupt. */
 export async function readManifestFile(path: string): Promise<StoredManifest> {
-  const bytes = await readFile(path).catch((cause) => Promise.reject(FileFault.of(path, cause)));
+  const bytes = await readFile(path).catch((cause) => Promise.reject(BackupFileError.of(path, cause)));
   // Windows tools save UTF-16 with a byte order mark. The decoder strips the mark.
   const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
   try {
@@ -30,14 +30,14 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
       throw new TypeError("SHA-256 mismatch");
     }
     if (stored.tikvBackup > FORMAT_VERSION) throw unsupportedVersionError(path, stored.tikvBackup);
-    const manifest = stored.tikvBackup === 1 ? fromFormat1(stored) : parseStored<StoredManifest>(text);
+    const manifest = stored.tikvBackup === 1 ? fromFormat1(stored) : parseStoredJson<StoredManifest>(text);
     for (const { name } of filesOf(manifest)) {
-      if (parseName(name) === undefined) throw new TypeError(`invalid file name "${name}"`);
+      if (parseFileName(name) === undefined) throw new TypeError(`invalid file name "${name}"`);
     }
     return manifest;
   } catch (cause) {
     if (!(cause instanceof TypeError) && !(cause instanceof SyntaxError)) throw cause;
-    throw new FileFault(path, `is damaged, or is not a backup manifest: ${cause.message}`);
+    throw new BackupFileError(path, `is damaged, or is not a backup manifest: ${cause.message}`);
   }
 }
 
@@ -45,25 +45,25 @@ export async function writeManifestFile({ directory, manifest }: Backup): Promis
   const { clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted } = manifest;
   const text = toStoredJson({
     tikvBackup: FORMAT_VERSION,
-    directoryId: await directoryIdOf(directory),
+    directoryId: await readDirectoryId(directory),
     ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted },
     snapshots: manifest.snapshots,
-    logs: manifest.logs.filter(({ name }) => name !== TAIL),
+    logs: manifest.logs.filter(({ name }) => name !== TAIL_FILE),
   });
   const textWithChecksum = JSON.stringify({ ...JSON.parse(text), sha256: digestOf(text) }, undefined, 2);
-  await writeDurably(join(directory, MANIFEST), `${textWithChecksum}\n`);
+  await writeDurably(join(directory, MANIFEST_FILE), `${textWithChecksum}\n`);
 }
 
 /** Writes a file of the backup directory atomically and durably. */
 export function writeDurably(path: string, content: string | Uint8Array): Promise<void> {
-  return replaceFile(path, content, { temporary: temporaryPath(path), syncsDirectory: true });
+  return replaceFile(path, content, { tempPath: temporaryPath(path), syncsDirectory: true });
 }
 
 /**
  * Returns an ID that distinguishes a directory from its copies. It includes the creation time, because inodes
  * are reused.
  */
-export async function directoryIdOf(directory: string): Promise<string> {
+export async function readDirectoryId(directory: string): Promise<string> {
   const { ino, birthtimeMs } = await stat(directory);
   return `${ino}-${Math.floor(birthtimeMs)}`;
 }
@@ -85,7 +85,7 @@ interface ManifestV1 {
 function fromFormat1(
   { cluster, keyspace, startHex, endHex, prefixHex, pendingTs, ...otherFields }: ManifestV1,
 ): StoredManifest {
-  const stored = parseStored<StoredManifest>(
+  const stored = parseStoredJson<StoredManifest>(
     JSON.stringify({ ...otherFields, pendingTs: pendingTs ?? undefined }),
   );
   const files = {
@@ -101,7 +101,7 @@ function fromFormat1(
     prefix: parseHex(prefixHex),
     // Format 1 has no gap records, so derive the gaps from the log coverage. Its manifest lists every file,
     // and GC is the only possible cause.
-    gaps: coverageGapsOf({ ...stored, ...files }).map((gap): Gap => ({ ...gap, cause: "gc" })),
+    gaps: findCoverageGaps({ ...stored, ...files }).map((gap): Gap => ({ ...gap, cause: "gc" })),
     omitted: [],
   };
 }

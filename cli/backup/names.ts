@@ -3,11 +3,11 @@
 
 import type { Timestamp } from "../../mod.ts";
 
-export const MANIFEST = "manifest.json";
+export const MANIFEST_FILE = "manifest.json";
 /** The saved manifest of a directory upgraded from format 1, whose files have no metadata header. */
-export const FORMAT_1_MANIFEST = "manifest-1.json";
+export const FORMAT_1_MANIFEST_FILE = "manifest-1.json";
 /** The active log segment: the only mutable data file. */
-export const TAIL = "tail.tikvseg";
+export const TAIL_FILE = "tail.tikvseg";
 
 export interface ParsedFileName {
   readonly type: "log" | "snapshot" | "part" | "format 1";
@@ -31,8 +31,8 @@ export function partName(ts: Timestamp, index: number): string {
 }
 
 /** Parses a data file name; undefined for the tail, the manifests and unrelated files. */
-export function parseName(name: string): ParsedFileName | undefined {
-  for (const [type, pattern] of PATTERNS) {
+export function parseFileName(name: string): ParsedFileName | undefined {
+  for (const [type, pattern] of FILE_NAME_PATTERNS) {
     const [, ts, toTs = ts] = pattern.exec(name) ?? [];
     if (ts === undefined || toTs === undefined) continue;
     return { type, ts: BigInt(ts) as Timestamp, toTs: BigInt(toTs) as Timestamp };
@@ -44,7 +44,7 @@ export function isFormat1(name: string): boolean {
   return !name.endsWith(".tikvseg");
 }
 
-const PATTERNS: readonly (readonly [ParsedFileName["type"], RegExp])[] = [
+const FILE_NAME_PATTERNS: readonly (readonly [ParsedFileName["type"], RegExp])[] = [
   ["log", /^log-(\d+)-(\d+)\.tikvseg$/],
   ["snapshot", /^snapshot-(\d+)\.tikvseg$/],
   ["part", /^snapshot-(\d+)-\d+\.tikvseg$/],

@@ -13,7 +13,7 @@ import type { Omission } from "./manifest.ts";
  * those inside `range`.
  */
 export function auxiliaryRangesOf(range: KeyRange): (readonly [Omission, KeyRange])[] {
-  return (Object.keys(KINDS) as Omission[])
+  return (Object.keys(AUXILIARY_KEY_KINDS) as Omission[])
     .map((kind) => [kind, auxiliaryRangeOf(kind, range)] as const)
     .filter(([, auxiliaryRange]) => !covers(range, auxiliaryRange));
 }
@@ -37,7 +37,7 @@ export function formatOmission(
   kind: Omission,
   { range, action }: { readonly range: KeyRange; readonly action: "backed up" | "restored" },
 ): string {
-  const { name, effect } = KINDS[kind];
+  const { name, effect } = AUXILIARY_KEY_KINDS[kind];
   return `the ${name} under ${formatRange(auxiliaryRangeOf(kind, range))} are not ${action}: ${effect}`;
 }
 
@@ -45,7 +45,7 @@ function auxiliaryRangeOf(kind: Omission, range: KeyRange): KeyRange {
   return underPrefix(toBytes(`${kind}/`), range);
 }
 
-const KINDS = {
+const AUXILIARY_KEY_KINDS = {
   index: {
     name: "collection indexes",
     effect: "after a restore, lookups and unique constraints are wrong until you call reindex()",

@@ -8,7 +8,7 @@ import { hex, parseHex } from "../../src/bytes/hex.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { encodeBinary } from "../formats/export_format.ts";
 import { InputError } from "../formats/input.ts";
-import type { BackupFile, BackupSource, Manifest, Notes } from "./manifest.ts";
+import type { BackupFile, BackupSource, CoverageRecords, Manifest } from "./manifest.ts";
 import type { SegmentReader } from "./segment.ts";
 
 /** The type of a segment, with its type-specific header fields. */
@@ -23,18 +23,23 @@ export type SegmentContent =
   };
 
 /** The first frame of a segment. */
-export type Header = BackupSource & Notes & SegmentContent;
+export type SegmentHeader = BackupSource & CoverageRecords & SegmentContent;
 
-export function headerPayload(manifest: Manifest, content: SegmentContent): Uint8Array {
+export function encodeHeader(manifest: Manifest, content: SegmentContent): Uint8Array {
   const { clusterId, keyspace, range, prefix, barrier } = manifest;
   const source = { clusterId, keyspace, range, prefix, barrier };
-  return jsonPayload({ tikvBackup: FORMAT_VERSION, ...content, ...source, ...recentNotes(manifest) });
+  return encodeJson({
+    tikvBackup: FORMAT_VERSION,
+    ...content,
+    ...source,
+    ...recentCoverageRecords(manifest),
+  });
 }
 
-export async function readHeader(reader: SegmentReader): Promise<Header> {
+export async function readHeader(reader: SegmentReader): Promise<SegmentHeader> {
   const frame = await reader.next();
-  if (frame?.kind !== "header") throw reader.damage("it has no header");
-  const header = parseJson<Header & { readonly tikvBackup: number }>(frame.payload);
+  if (frame?.kind !== "header") throw reader.corruptionError("it has no header");
+  const header = decodeJson<SegmentHeader & { readonly tikvBackup: number }>(frame.payload);
   if (header.tikvBackup > FORMAT_VERSION) throw unsupportedVersionError(reader.path, header.tikvBackup);
   return header;
 }
@@ -49,36 +54,36 @@ export function unsupportedVersionError(path: string, version: number): InputErr
  * Returns the omissions, and the gaps of the last two snapshot intervals. Every file stores a copy, so that a
  * gap record survives the loss of one file.
  */
-export function recentNotes({ gaps, omitted, snapshots }: Manifest): Notes {
+export function recentCoverageRecords({ gaps, omitted, snapshots }: Manifest): CoverageRecords {
   const sinceTs = snapshots.at(-2)?.ts ?? 0n;
   return { gaps: gaps.filter(({ toTs }) => toTs > sinceTs), omitted };
 }
 
 /** Encodes the payload of a header, notes or end frame. */
-export function jsonPayload(value: object): Uint8Array {
+export function encodeJson(value: object): Uint8Array {
   return utf8Encode(toStoredJson(value));
 }
 
-export function parseJson<T>(payload: Uint8Array): T {
-  return parseStored<T>(utf8Decode(payload));
+export function decodeJson<T>(payload: Uint8Array): T {
+  return parseStoredJson<T>(utf8Decode(payload));
 }
 
-export function checkpointPayload(ts: Timestamp): Uint8Array {
+export function encodeCheckpoint(ts: Timestamp): Uint8Array {
   const payload = new Uint8Array(8);
   viewOf(payload).setBigUint64(0, ts);
   return payload;
 }
 
-export function checkpointOf(payload: Uint8Array): Timestamp {
+export function decodeCheckpoint(payload: Uint8Array): Timestamp {
   return viewOf(payload).getBigUint64(0) as Timestamp;
 }
 
-export function entriesPayload(entries: readonly Entry[]): Uint8Array {
+export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   const block = encodeBinary(entries);
-  const head = new Uint8Array(8);
-  viewOf(head).setUint32(0, entries.length);
-  viewOf(head).setUint32(4, block.length);
-  return concatBytes(head, deflateRawSync(block, { level: COMPRESSION_LEVEL }));
+  const header = new Uint8Array(8);
+  viewOf(header).setUint32(0, entries.length);
+  viewOf(header).setUint32(4, block.length);
+  return concatBytes(header, deflateRawSync(block, { level: COMPRESSION_LEVEL }));
 }
 
 /** Returns the entry count without decompressing the payload. */
@@ -95,7 +100,7 @@ export function decodeEntries(payload: Uint8Array): Entry[] {
   const entries: Entry[] = [];
   let [pos, slabOffset] = [0, 0];
   let [key, keySlab] = [EMPTY, EMPTY];
-  const varint = (): number => {
+  const readVarint = (): number => {
     for (let number = 0, scale = 1;; scale *= 0x80) {
       const byte = block[pos++] ?? 0;
       number += (byte & 0x7f) * scale;
@@ -103,8 +108,8 @@ export function decodeEntries(payload: Uint8Array): Entry[] {
     }
   };
   while (pos < block.length) {
-    const sharedPrefixLength = varint();
-    const length = sharedPrefixLength + varint();
+    const sharedPrefixLength = readVarint();
+    const length = sharedPrefixLength + readVarint();
     if (slabOffset + length > keySlab.length) {
       [keySlab, slabOffset] = [new Uint8Array(Math.max(length, KEY_SLAB_BYTES)), 0];
     }
@@ -112,7 +117,7 @@ export function decodeEntries(payload: Uint8Array): Entry[] {
       keySlab[slabOffset + index] = (index < sharedPrefixLength ? key[index] : block[pos++]) ?? 0;
     }
     key = keySlab.subarray(slabOffset, slabOffset += length);
-    const valueBytes = varint();
+    const valueBytes = readVarint();
     entries.push({ key, value: block.subarray(pos, pos += valueBytes) });
   }
   return entries;
@@ -126,7 +131,7 @@ function viewOf(bytes: Uint8Array): DataView {
 export const BLOCK_BYTES: number = 1 << 18;
 
 /** Encodes a log value: the 8-byte commit timestamp, then 1 and the value for a put, or 0 for a delete. */
-export function logRecord(commitTs: bigint, value: Uint8Array | undefined): Uint8Array {
+export function encodeLogRecord(commitTs: bigint, value: Uint8Array | undefined): Uint8Array {
   const record = new Uint8Array(RECORD_HEADER_BYTES + (value?.length ?? 0));
   for (let pos = 7, remainingBits = commitTs; pos >= 0; pos--, remainingBits >>= 8n) {
     record[pos] = Number(remainingBits & 0xffn);
@@ -161,7 +166,7 @@ export function toStoredJson(value: object): string {
 }
 
 /** The inverse of {@linkcode toStoredJson}. The caller must have verified the checksum. */
-export function parseStored<T>(text: string): T {
+export function parseStoredJson<T>(text: string): T {
   return JSON.parse(text, (name, value) => {
     if (/^(?:ts|.*Ts|clusterId)$/.test(name)) return BigInt(value);
     return name === "start" || name === "end" || name === "prefix" ? parseHex(value) : value;

@@ -18,30 +18,36 @@ import {
 import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../args/arguments.ts";
 import { formatTime } from "../args/duration.ts";
-import { type CommandLine, connectOptionsOf, formatRange, rangeOf, textOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
-import { limitsOf, sizeErrorOf } from "../client/limits.ts";
-import { formatBytes, parseBytes, printable } from "../formats/encoding.ts";
+import {
+  type CommandLine,
+  formatRange,
+  getStringOption,
+  loadConnectOptions,
+  parseRange,
+} from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
+import { loadSizeLimits, sizeLimitError } from "../client/limits.ts";
+import { escapeUnprintable, formatBytes, parseBytes } from "../formats/encoding.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
-import { json } from "../terminal/output.ts";
+import { formatJson } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
 import { compareEntries, formatDifferences, joinEntries, type SortedPages } from "../transfer/compare.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages, type KeyWrite } from "../transfer/txn_write.ts";
-import { directoryOf, readBackup } from "./catalog.ts";
+import { getDirectoryOperand, readBackup } from "./catalog.ts";
 import { UNVERIFIED_WARNING } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
 import { auxiliaryRangesOf, findOmissions, formatOmission } from "./omissions.ts";
-import { parseUntil, restorePoint, verifyChain } from "./restore_point.ts";
+import { parseUntil, resolveRestorePoint, verifyChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
-import { type Chain, unverifiedWindows } from "./windows.ts";
+import { type RestoreChain, unverifiedWindows } from "./windows.ts";
 
 /** Selects the backup files for `--until`, and returns a function that runs the restore. */
-export async function restore(args: CommandLine): Promise<ClientWork> {
-  const directory = directoryOf(args);
-  const restoreTarget = parseUntil(textOf(args, "until"));
+export async function restore(args: CommandLine): Promise<ClientCommand> {
+  const directory = getDirectoryOperand(args);
+  const restoreTarget = parseUntil(getStringOption(args, "until"));
   const [isReplace, isResume] = [args.values.replace === true, args.values.resume === true];
   if (isResume && isReplace) {
     throw new UsageError("--resume cannot be combined with --replace, which resumes by itself");
@@ -50,7 +56,7 @@ export async function restore(args: CommandLine): Promise<ClientWork> {
   if (isReplace && args.values["to-prefix"] === "") {
     throw new UsageError("--replace with an empty --to-prefix would delete all other keys of the target");
   }
-  const range = rangeOf(args);
+  const range = parseRange(args);
   if (isReplace && range !== undefined && covers(toRange(range), ALL_KEYS)) {
     throw new UsageError(
       "--replace with an empty --prefix, --start or --end would replace all keys: omit it for that",
@@ -58,35 +64,37 @@ export async function restore(args: CommandLine): Promise<ClientWork> {
   }
   const catalog = await readBackup(directory);
   await assertKeyspaceChosen(args, catalog.manifest);
-  const point = restorePoint(catalog, restoreTarget, { ignoresGaps: args.values["ignore-gaps"] === true });
-  const job = { args, backup: point.backup, ...mappingOf(args, catalog.manifest) };
-  const [skipsDamaged, isDryRun] = [args.values["skip-damaged"] === true, args.values["dry-run"] === true];
+  const point = resolveRestorePoint(catalog, restoreTarget, {
+    ignoresGaps: args.values["ignore-gaps"] === true,
+  });
+  const restoreOptions = { args, backup: point.backup, ...parseKeyMapping(args, catalog.manifest) };
+  const [skipCorrupt, isDryRun] = [args.values["skip-damaged"] === true, args.values["dry-run"] === true];
   const time = `${formatTime(point.ts)} (${point.ts})`;
   const isConfirmed =
     unverifiedWindows(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
   return (client, print) =>
     withShutdown(async (signal) => {
-      const options = { ...job, client, signal };
+      const options = { ...restoreOptions, client, signal };
       if (!isReplace && !isResume && !isDryRun) await assertEmpty(options);
-      const run = new RestoreRun({ ...options, chain: await verifyChain(point, { skipsDamaged, signal }) });
+      const run = new RestoreRun({ ...options, chain: await verifyChain(point, { skipCorrupt, signal }) });
       try {
-        const state = { timestamp: point.ts, ...await run.prepare() };
+        const summary = { timestamp: point.ts, ...await run.prepare() };
         if (!isConfirmed) console.error(`(no later snapshot has confirmed this time: ${UNVERIFIED_WARNING})`);
         if (isDryRun) {
           const counts = await run.preview();
-          const text = `dry run: ${state.entries} entries at ${time}: ${counts.added} would be added, ` +
+          const text = `dry run: ${summary.entries} entries at ${time}: ${counts.added} would be added, ` +
             `${counts.changed} changed and ${counts.deleted} deleted`;
-          await print(args.isJson ? json({ ...state, ...counts, isConfirmed }) : text);
+          await print(args.isJson ? formatJson({ ...summary, ...counts, isConfirmed }) : text);
         } else {
           const writes = await run.write();
-          const text = `${state.entries} entries restored to ${time}, and compared`;
+          const text = `${summary.entries} entries restored to ${time}, and compared`;
           await print(
             args.isJson
-              ? json({
+              ? formatJson({
                 timestamp: point.ts,
-                entries: state.entries,
+                entries: summary.entries,
                 writes,
-                omitted: state.omitted,
+                omitted: summary.omitted,
                 isConfirmed,
               })
               : text,
@@ -104,7 +112,7 @@ export async function restore(args: CommandLine): Promise<ClientWork> {
  * in DEFAULT.
  */
 async function assertKeyspaceChosen(args: CommandLine, { keyspace = "DEFAULT" }: Manifest): Promise<void> {
-  const target = await connectOptionsOf(args);
+  const target = await loadConnectOptions(args);
   if (keyspace === "DEFAULT" || target.keyspace !== undefined || target.apiVersion !== 2) return;
   throw new UsageError(
     `"${args.operands[0]}" is a backup of keyspace "${keyspace}": pass --keyspace with this name or another`,
@@ -115,27 +123,27 @@ interface RestoreKeyMapping {
   readonly source: KeyRange;
   readonly target: KeyRange;
   /** Maps a backup key to its target key. */
-  rename(key: Uint8Array): Uint8Array;
+  rewriteKey(key: Uint8Array): Uint8Array;
 }
 
-function mappingOf(args: CommandLine, manifest: Manifest): RestoreKeyMapping {
-  const input = rangeOf(args);
+function parseKeyMapping(args: CommandLine, manifest: Manifest): RestoreKeyMapping {
+  const input = parseRange(args);
   const source = toRange(input ?? manifest.range);
   if (isEmptyRange(source) || !covers(manifest.range, source)) {
     throw new InputError(
       `Cannot restore ${formatRange(source)}: the backup has ${formatRange(manifest.range)}`,
     );
   }
-  const text = textOf(args, "to-prefix");
-  if (text === undefined) return { source, target: source, rename: (key) => key };
-  const from = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : manifest.prefix;
-  const to = parseBytes(text, args.keyEncoding);
+  const text = getStringOption(args, "to-prefix");
+  if (text === undefined) return { source, target: source, rewriteKey: (key) => key };
+  const sourcePrefix = input !== undefined && isPrefixInput(input) ? toBytes(input.prefix) : manifest.prefix;
+  const targetPrefix = parseBytes(text, args.keyEncoding);
   const stripPrefix = (key: Uint8Array): Uint8Array =>
-    startsWith(key, from) ? key.subarray(from.length) : EMPTY;
+    startsWith(key, sourcePrefix) ? key.subarray(sourcePrefix.length) : EMPTY;
   return {
     source,
-    target: underPrefix(to, { start: stripPrefix(source.start), end: stripPrefix(source.end) }),
-    rename: (key) => concatBytes(to, stripPrefix(key)),
+    target: underPrefix(targetPrefix, { start: stripPrefix(source.start), end: stripPrefix(source.end) }),
+    rewriteKey: (key) => concatBytes(targetPrefix, stripPrefix(key)),
   };
 }
 
@@ -143,7 +151,7 @@ interface RunOptions extends RestoreKeyMapping {
   readonly client: Client;
   readonly args: CommandLine;
   readonly backup: Backup;
-  readonly chain: Chain;
+  readonly chain: RestoreChain;
   readonly signal: AbortSignal;
 }
 
@@ -165,7 +173,7 @@ class RestoreRun {
    * The kinds of auxiliary keys (such as indexes) that are not restored: missing from the backup, or out of
    * range.
    */
-  readonly #omitted: Set<Omission>;
+  readonly #omissions: Set<Omission>;
   #entryCount: number | undefined;
 
   constructor(options: RunOptions) {
@@ -173,11 +181,11 @@ class RestoreRun {
     const auxiliaryRanges = auxiliaryRangesOf(range);
     const onSkipped = (key: Uint8Array): void => {
       for (const [kind, auxiliaryRange] of auxiliaryRanges) {
-        if (contains(auxiliaryRange, key)) this.#omitted.add(kind);
+        if (contains(auxiliaryRange, key)) this.#omissions.add(kind);
       }
     };
     this.#options = options;
-    this.#omitted = new Set(backup.manifest.omitted);
+    this.#omissions = new Set(backup.manifest.omitted);
     this.#state = new RestoredState(backup, { chain, range, signal, onSkipped });
   }
 
@@ -190,13 +198,13 @@ class RestoreRun {
     // Indexes that exist in the target will be stale after the restore.
     const staleKinds = await findOmissions(client, target, { signal });
     for (const kind of staleKinds) warn(formatOmission(kind, { range: target, action: "restored" }));
-    for (const kind of this.#omitted) {
+    for (const kind of this.#omissions) {
       const text = formatOmission(kind, { range: source, action: "restored" });
       // Informational only: index keys are not valid under a different prefix.
-      if (hasNewPrefix) console.error(`(${printable(text)})`);
+      if (hasNewPrefix) console.error(`(${escapeUnprintable(text)})`);
       else if (!staleKinds.includes(kind)) warn(text);
     }
-    return { entries, omitted: [...this.#omitted] };
+    return { entries, omitted: [...this.#omissions] };
   }
 
   /** Counts the changes that `--replace` would make. */
@@ -215,17 +223,19 @@ class RestoreRun {
     this.#state.close();
   }
 
-  async *#expectedPages(step: string): SortedPages {
-    const { rename, signal } = this.#options;
+  async *#expectedPages(progressLabel: string): SortedPages {
+    const { rewriteKey, signal } = this.#options;
     const status = new StatusLine();
     let count = 0;
     try {
       for await (const page of this.#state.pages()) {
         signal.throwIfAborted();
-        yield page.map(({ key, value }): Entry => ({ key: rename(key), value }));
+        yield page.map(({ key, value }): Entry => ({ key: rewriteKey(key), value }));
         count += page.length;
         status.show(
-          `${step}: ${count}${this.#entryCount === undefined ? "" : ` of ${this.#entryCount}`} entries`,
+          `${progressLabel}: ${count}${
+            this.#entryCount === undefined ? "" : ` of ${this.#entryCount}`
+          } entries`,
         );
       }
     } finally {
@@ -240,13 +250,17 @@ class RestoreRun {
 
   /** Validates the rewritten keys, which may be empty or too long. Returns the entry count. */
   async #checkKeys(): Promise<number> {
-    const limits = await limitsOf(this.#options.args);
+    const limits = await loadSizeLimits(this.#options.args);
     let entries = 0;
     for await (const page of this.#expectedPages("checked")) {
       for (const { key } of page) {
-        const fault = key.length === 0 ? "a key would be empty" : sizeErrorOf([key, EMPTY], limits);
-        if (fault === undefined) continue;
-        throw new InputError(`Nothing is written: ${fault}: "${formatBytes(key.subarray(0, 60), "typed")}"`);
+        const validationError = key.length === 0
+          ? "a key would be empty"
+          : sizeLimitError([key, EMPTY], limits);
+        if (validationError === undefined) continue;
+        throw new InputError(
+          `Nothing is written: ${validationError}: "${formatBytes(key.subarray(0, 60), "typed")}"`,
+        );
       }
       entries += page.length;
     }
@@ -254,7 +268,7 @@ class RestoreRun {
   }
 
   /** Throws unless the target is a subset of the restored state, so that resuming only adds entries. */
-  async #assertPartial(): Promise<void> {
+  async #assertTargetIsSubset(): Promise<void> {
     const differences = await compareEntries(this.#expectedPages("inspected"), this.#actualPages());
     differences.delete("missing");
     if (differences.size === 0) return;
@@ -269,7 +283,7 @@ class RestoreRun {
   /** Restores and verifies the target. Returns the number of puts and deletes. */
   async write(): Promise<number> {
     const { client, args, chain: { toTs }, signal } = this.#options;
-    if (args.values.resume === true) await this.#assertPartial();
+    if (args.values.resume === true) await this.#assertTargetIsSubset();
     const resume = `resume with --until ${toTs} ${args.values.replace === true ? "--replace" : "--resume"}`;
     console.error(
       `(restoring ${this.#entryCount} entries of ${formatTime(toTs)}; if interrupted, ${resume})`,
@@ -283,9 +297,11 @@ class RestoreRun {
         `The target differs from the backup: ${formatDifferences(differences)}; ${CONCURRENT_WRITE_MESSAGE}`,
       );
     } catch (error) {
-      const state = `the target is partly restored; ${resume}`;
-      if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${state}`, error.exitCode);
-      console.error(`tikv: the restore failed: ${state}`);
+      const summary = `the target is partly restored; ${resume}`;
+      if (error instanceof InterruptedError) {
+        throw new InterruptedError(`stopped: ${summary}`, error.exitCode);
+      }
+      console.error(`tikv: the restore failed: ${summary}`);
       throw error;
     }
   }

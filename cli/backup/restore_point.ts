@@ -10,14 +10,14 @@ import type { Catalog } from "./catalog.ts";
 import { findIntactChain } from "./files.ts";
 import { formatGap, gapsAfter } from "./gaps.ts";
 import type { Backup, Manifest } from "./manifest.ts";
-import { MANIFEST, TAIL } from "./names.ts";
+import { MANIFEST_FILE, TAIL_FILE } from "./names.ts";
 import {
-  type Chain,
-  chainTo,
   type CorruptionsByFile,
+  findChain,
   formatWindows,
   latestTs,
-  windowsOf,
+  restorableWindows,
+  type RestoreChain,
   withoutCorruptFiles,
 } from "./windows.ts";
 
@@ -28,33 +28,35 @@ export interface RestorePoint {
 }
 
 /** Throws unless the backup covers `target`. With `ignoresGaps`, an incomplete log is only a warning. */
-export function restorePoint(
+export function resolveRestorePoint(
   catalog: Catalog,
   target: RestoreTarget,
   { ignoresGaps }: { readonly ignoresGaps: boolean },
 ): RestorePoint {
-  const { directory, manifest, faults } = catalog;
-  const manifestFault = faults.get(MANIFEST)?.message ?? [];
-  for (const warning of catalog.warnings.concat(manifestFault)) warn(warning);
-  const messages = [...faults].flatMap(([name, { message }]) => name === MANIFEST ? [] : [message]);
+  const { directory, manifest, corruptions } = catalog;
+  const manifestError = corruptions.get(MANIFEST_FILE)?.message ?? [];
+  for (const warning of catalog.warnings.concat(manifestError)) warn(warning);
+  const messages = [...corruptions].flatMap(([name, { message }]) => name === MANIFEST_FILE ? [] : [message]);
   if (manifest.snapshots.length === 0) {
     throw new InputError(
       [...messages, `"${directory}" has no complete snapshot yet: rerun tikv backup`].join("\n"),
     );
   }
-  const ts = timestampFor(target, manifest);
-  const fallbackHint = fallbackHintOf(catalog, { ts, faults });
+  const ts = resolveTimestamp(target, manifest);
+  const fallbackHint = formatFallbackHint(catalog, { ts, corruptions });
   // If the tail is corrupt, "latest" would silently restore an older state.
-  if (target === "latest" && faults.has(TAIL)) throw new InputError([...messages, fallbackHint].join("\n"));
+  if (target === "latest" && corruptions.has(TAIL_FILE)) {
+    throw new InputError([...messages, fallbackHint].join("\n"));
+  }
 
   const manifestWithoutGaps = { ...manifest, gaps: [] };
   const gaps = gapsAfter(manifest, manifest.snapshots.findLast((file) => file.ts <= ts)?.ts ?? ts);
   const causes = gaps.filter(({ fromTs }) => fromTs < ts).map((gap) => formatGap(gap, manifest));
-  if (chainTo(manifest, ts) !== undefined) {
+  if (findChain(manifest, ts) !== undefined) {
     for (const gap of target === "latest" ? gaps : []) warn(formatGap(gap, manifest));
     return { backup: catalog, ts };
   }
-  const hasFiles = chainTo(manifestWithoutGaps, ts) !== undefined;
+  const hasFiles = findChain(manifestWithoutGaps, ts) !== undefined;
   if (hasFiles && ignoresGaps) {
     for (const cause of causes) warn(`${cause}; the restored state may never have existed`);
     return { backup: { directory, manifest: manifestWithoutGaps }, ts };
@@ -62,7 +64,7 @@ export function restorePoint(
   const isWithinBackup = ts >= (manifest.snapshots[0]?.ts ?? ts) && ts <= latestTs(manifest);
   throw new InputError([
     `${formatTime(ts)} is ${isWithinBackup ? "in a gap of" : "outside"} the backup, which covers ${
-      formatWindows(windowsOf(withoutCorruptFiles(manifest, faults)))
+      formatWindows(restorableWindows(withoutCorruptFiles(manifest, corruptions)))
     }`,
     ...isWithinBackup && causes.length === 0 && messages.length === 0 ? ["Files of the log are missing"] : [],
     ...isWithinBackup ? causes : [],
@@ -79,17 +81,17 @@ export function restorePoint(
  */
 export async function verifyChain(
   { backup, ts }: RestorePoint,
-  { skipsDamaged, signal }: { readonly skipsDamaged: boolean; readonly signal: AbortSignal },
-): Promise<Chain> {
-  const { chain, faults } = await findIntactChain(backup, ts, { signal });
-  const messages = [...faults.values()].map(({ message }) => message);
+  { skipCorrupt, signal }: { readonly skipCorrupt: boolean; readonly signal: AbortSignal },
+): Promise<RestoreChain> {
+  const { chain, corruptions } = await findIntactChain(backup, ts, { signal });
+  const messages = [...corruptions.values()].map(({ message }) => message);
   if (chain === undefined) {
-    throw new InputError([...messages, fallbackHintOf(backup, { ts, faults })].join("\n"));
+    throw new InputError([...messages, formatFallbackHint(backup, { ts, corruptions })].join("\n"));
   }
-  if (chain.fromTs === chainTo(backup.manifest, ts)?.fromTs) return chain;
-  if (!skipsDamaged) {
-    const advice = "Nothing is written; pass --skip-damaged to start from an older snapshot";
-    throw new InputError([...messages, advice].join("\n"));
+  if (chain.fromTs === findChain(backup.manifest, ts)?.fromTs) return chain;
+  if (!skipCorrupt) {
+    const hint = "Nothing is written; pass --skip-damaged to start from an older snapshot";
+    throw new InputError([...messages, hint].join("\n"));
   }
   for (const message of messages) warn(message);
   console.error(`(starting from the older snapshot of ${formatTime(chain.fromTs)})`);
@@ -97,11 +99,13 @@ export async function verifyChain(
 }
 
 /** Formats a hint with the last restorable timestamp before `ts`, given the corruptions and gaps. */
-function fallbackHintOf(
+function formatFallbackHint(
   { manifest }: Backup,
-  { ts, faults }: { readonly ts: Timestamp; readonly faults: CorruptionsByFile },
+  { ts, corruptions }: { readonly ts: Timestamp; readonly corruptions: CorruptionsByFile },
 ): string {
-  const toTs = windowsOf(withoutCorruptFiles(manifest, faults)).findLast(({ fromTs }) => fromTs <= ts)?.toTs;
+  const toTs = restorableWindows(withoutCorruptFiles(manifest, corruptions)).findLast(({ fromTs }) =>
+    fromTs <= ts
+  )?.toTs;
   if (toTs === undefined) return "Nothing is written";
   return `Nothing is written; pass --until ${toTs} to restore ${formatTime(toTs)}`;
 }
@@ -129,11 +133,11 @@ export function parseUntil(text: string | undefined): RestoreTarget {
  * Resolves `--until`. A wall-clock time maps to the last timestamp of its millisecond, or to the end of a
  * restorable window that ends in that millisecond.
  */
-function timestampFor(target: RestoreTarget, manifest: Manifest): Timestamp {
+function resolveTimestamp(target: RestoreTarget, manifest: Manifest): Timestamp {
   if (typeof target === "bigint") return target;
   // Do not fall back to the end of an earlier window: that would hide a gap.
   if (target === "latest") return latestTs(manifest);
-  const windowEnds = windowsOf(manifest).map(({ toTs }) => toTs);
+  const windowEnds = restorableWindows(manifest).map(({ toTs }) => toTs);
   return windowEnds.findLast((ts) => physicalMsOf(ts) === target) ??
     timestampOf(BigInt(Math.max(0, target)), MAX_LOGICAL);
 }

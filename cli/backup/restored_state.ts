@@ -13,10 +13,10 @@ import { spillDirectory } from "../transfer/files.ts";
 import { readEntries } from "./files.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
 import { commitTsOf, logValueOf } from "./payloads.ts";
-import type { Chain } from "./windows.ts";
+import type { RestoreChain } from "./windows.ts";
 
-export interface StateOptions {
-  readonly chain: Chain;
+export interface RestoredStateOptions {
+  readonly chain: RestoreChain;
   readonly range: KeyRange;
   readonly signal: AbortSignal;
   /** Called with the keys of the backup that are outside the range. */
@@ -26,11 +26,11 @@ export interface StateOptions {
 /** The entries of a range at the end of a chain: its snapshot, overlaid with the last change of each key. */
 export class RestoredState {
   readonly #backup: Backup;
-  readonly #options: StateOptions;
+  readonly #options: RestoredStateOptions;
   readonly #changes: ChangeSorter;
   #hasChanges = false;
 
-  constructor(backup: Backup, options: StateOptions) {
+  constructor(backup: Backup, options: RestoredStateOptions) {
     this.#backup = backup;
     this.#options = options;
     this.#changes = new ChangeSorter(spillDirectory() ?? backup.directory);
@@ -130,7 +130,7 @@ export class ChangeSorter {
 
   /** Yields the entries in key order. May be called repeatedly. */
   sorted(): SortedPages {
-    return mergeSorted([...this.#runs.map(readRun), pagesOf(this.#buffer)]);
+    return mergeSorted([...this.#runs.map(readRun), sortedPagesOf(this.#buffer)]);
   }
 
   close(): void {
@@ -138,7 +138,7 @@ export class ChangeSorter {
   }
 
   async #spill(): Promise<void> {
-    await this.#write(pagesOf(this.#buffer), 0);
+    await this.#write(sortedPagesOf(this.#buffer), 0);
     [this.#buffer, this.#bytes] = [new KeyMap(), 0];
     for (let level = 0; this.#runs.at(-FAN_IN)?.level === level; level++) {
       const runs = this.#runs.splice(-FAN_IN);
@@ -160,15 +160,15 @@ export class ChangeSorter {
 /** Merges sorted streams. For duplicate keys, the later stream wins. */
 async function* mergeSorted(streams: readonly SortedPages[]): SortedPages {
   if (streams.length <= 1) return yield* streams[0] ?? [];
-  const half = streams.length >>> 1;
+  const middle = streams.length >>> 1;
   for await (
-    const pairs of joinEntries(mergeSorted(streams.slice(0, half)), mergeSorted(streams.slice(half)))
+    const pairs of joinEntries(mergeSorted(streams.slice(0, middle)), mergeSorted(streams.slice(middle)))
   ) {
     yield pairs.map(([older, newer]) => older === undefined ? newer : newer ?? older);
   }
 }
 
-async function* pagesOf(buffer: KeyMap<Uint8Array>): SortedPages {
+async function* sortedPagesOf(buffer: KeyMap<Uint8Array>): SortedPages {
   const entries = Array.from(buffer, ([key, value]) => ({ key, value }));
   entries.sort((a, b) => compareBytes(a.key, b.key));
   for (let pos = 0; pos < entries.length; pos += PAGE_ENTRIES) yield entries.slice(pos, pos + PAGE_ENTRIES);

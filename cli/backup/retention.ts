@@ -6,7 +6,7 @@ import type { BackupDirectory } from "./directory.ts";
 import { verifyFiles } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
 import { filesOf, type SnapshotFile } from "./manifest.ts";
-import { TAIL } from "./names.ts";
+import { TAIL_FILE } from "./names.ts";
 
 /**
  * Applies the retention policy. Files older than a snapshot are deleted only after that snapshot has been
@@ -16,24 +16,28 @@ export class Retention {
   readonly #backup: BackupDirectory;
   readonly #retentionMs: number;
   /** Timestamps of the snapshots that failed verification. */
-  readonly damaged: Set<bigint> = new Set();
+  readonly corruptSnapshots: Set<bigint> = new Set();
 
   constructor(backup: BackupDirectory, retentionMs: number) {
     this.#backup = backup;
     this.#retentionMs = retentionMs;
   }
 
-  get isDue(): boolean {
+  get hasExpiredFiles(): boolean {
     return this.#oldestRetainedSnapshot() !== undefined;
   }
 
   /** Deletes expired files. Works offline and on a full disk. */
   async apply(signal: AbortSignal): Promise<void> {
-    for (let oldest; (oldest = this.#oldestRetainedSnapshot()) !== undefined;) {
-      const faults = await verifyFiles(this.#backup, filesOf({ snapshots: [oldest], logs: [] }), { signal });
-      if (faults.size === 0) return await this.#deleteBefore(oldest);
-      for (const { message } of faults.values()) warn(`${message}; the previous snapshot is kept`);
-      this.damaged.add(oldest.ts);
+    for (let oldestSnapshot; (oldestSnapshot = this.#oldestRetainedSnapshot()) !== undefined;) {
+      const corruptions = await verifyFiles(
+        this.#backup,
+        filesOf({ snapshots: [oldestSnapshot], logs: [] }),
+        { signal },
+      );
+      if (corruptions.size === 0) return await this.#deleteBefore(oldestSnapshot);
+      for (const { message } of corruptions.values()) warn(`${message}; the previous snapshot is kept`);
+      this.corruptSnapshots.add(oldestSnapshot.ts);
     }
   }
 
@@ -41,13 +45,13 @@ export class Retention {
   #oldestRetainedSnapshot(): SnapshotFile | undefined {
     const { manifest } = this.#backup;
     const { snapshots, logs: [log], checkpointTs } = manifest;
-    const oldest = snapshots.findLast(({ ts }) =>
+    const oldestSnapshot = snapshots.findLast(({ ts }) =>
       ts <= checkpointTs && physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#retentionMs &&
-      !this.damaged.has(ts) && gapsAfter(manifest, ts).every(({ fromTs }) => fromTs >= ts)
+      !this.corruptSnapshots.has(ts) && gapsAfter(manifest, ts).every(({ fromTs }) => fromTs >= ts)
     );
-    if (oldest === undefined) return undefined;
-    const hasOlderLog = log !== undefined && log.name !== TAIL && log.toTs <= oldest.ts;
-    return oldest !== snapshots[0] || hasOlderLog ? oldest : undefined;
+    if (oldestSnapshot === undefined) return undefined;
+    const hasOlderLog = log !== undefined && log.name !== TAIL_FILE && log.toTs <= oldestSnapshot.ts;
+    return oldestSnapshot !== snapshots[0] || hasOlderLog ? oldestSnapshot : undefined;
   }
 
   async #deleteBefore({ ts }: SnapshotFile): Promise<void> {
@@ -55,7 +59,7 @@ export class Retention {
     const { snapshots, logs } = backup.manifest;
     const retainedFiles = {
       snapshots: snapshots.filter((snapshot) => snapshot.ts >= ts),
-      logs: logs.filter(({ name, toTs }) => toTs > ts || name === TAIL),
+      logs: logs.filter(({ name, toTs }) => toTs > ts || name === TAIL_FILE),
     };
     // On a full disk the manifest can be written only after the deletion.
     const isSaved = await backup.save(retainedFiles).then(() => true, () => false);

@@ -7,7 +7,7 @@ import { warn } from "../terminal/log.ts";
 /** Retries an idempotent operation during cluster outages, as the change feed does. */
 export async function withRetry<T>(
   work: () => Promise<T>,
-  { subject, signal }: { readonly subject: string; readonly signal: AbortSignal },
+  { operationName, signal }: { readonly operationName: string; readonly signal: AbortSignal },
 ): Promise<T> {
   for (;;) {
     try {
@@ -15,10 +15,10 @@ export async function withRetry<T>(
     } catch (error) {
       signal.throwIfAborted();
       if (!TikvError.is(error) || (error.retry !== "call" && error.kind !== "undetermined")) throw error;
-      warn(`${subject} is stalled, retrying: ${error.message}`);
-      await delay(RETRY_MS);
+      warn(`${operationName} is stalled, retrying: ${error.message}`);
+      await delay(BACKOFF_MS);
     }
   }
 }
 
-const RETRY_MS = 1_000;
+const BACKOFF_MS = 1_000;

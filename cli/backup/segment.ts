@@ -13,20 +13,20 @@ import { renameDurably, writeAt } from "../transfer/files.ts";
 
 /** A frame whose checksum has been verified. */
 export interface SegmentFrame {
-  readonly kind: keyof typeof KINDS;
+  readonly kind: keyof typeof FRAME_TYPE_CODES;
   readonly payload: Uint8Array;
 }
 
 /** A file is missing, unreadable or corrupt. */
-export class FileFault extends InputError {
-  constructor(path: string, problem: string) {
-    super(`"${path}" ${problem}`);
+export class BackupFileError extends InputError {
+  constructor(path: string, reason: string) {
+    super(`"${path}" ${reason}`);
   }
 
   /** Wraps the error of a system call. */
-  static of(path: string, cause: unknown): FileFault {
+  static of(path: string, cause: unknown): BackupFileError {
     const { code, message } = cause as Error & { code?: string };
-    return new FileFault(path, code === "ENOENT" ? "is missing" : `is unreadable: ${message}`);
+    return new BackupFileError(path, code === "ENOENT" ? "is missing" : `is unreadable: ${message}`);
   }
 }
 
@@ -44,8 +44,8 @@ export class SegmentWriter {
   }
 
   static async create(path: string, header: Uint8Array): Promise<SegmentWriter> {
-    const temporary = temporaryPath(path);
-    const writer = new SegmentWriter(temporary, await open(temporary, "w"));
+    const tempPath = temporaryPath(path);
+    const writer = new SegmentWriter(tempPath, await open(tempPath, "w"));
     try {
       writer.#hash.update(MAGIC);
       await writer.#write(MAGIC);
@@ -63,14 +63,17 @@ export class SegmentWriter {
   }
 
   async append(kind: SegmentFrame["kind"], payload: Uint8Array): Promise<void> {
-    const head = new Uint8Array(HEAD_BYTES);
-    const view = new DataView(head.buffer);
+    const frameHeader = new Uint8Array(FRAME_HEADER_BYTES);
+    const view = new DataView(frameHeader.buffer);
     view.setUint32(0, payload.length);
     view.setUint32(4, ~payload.length >>> 0);
-    head[8] = KINDS[kind];
-    const checksum = this.#hash.update(head).update(payload).copy().digest().subarray(0, CHECKSUM_BYTES);
+    frameHeader[8] = FRAME_TYPE_CODES[kind];
+    const checksum = this.#hash.update(frameHeader).update(payload).copy().digest().subarray(
+      0,
+      CHECKSUM_BYTES,
+    );
     this.#hash.update(checksum);
-    await this.#write(concatBytes(head, payload, checksum));
+    await this.#write(concatBytes(frameHeader, payload, checksum));
   }
 
   /** Syncs the file. Throws if it was deleted, replaced or resized by another process. */
@@ -130,7 +133,7 @@ export class SegmentReader {
       return new SegmentReader(path, handle, (await handle.stat()).size);
     } catch (cause) {
       await handle?.close();
-      throw FileFault.of(path, cause);
+      throw BackupFileError.of(path, cause);
     }
   }
 
@@ -143,31 +146,33 @@ export class SegmentReader {
   async next(): Promise<SegmentFrame | undefined> {
     if (this.offset === 0) {
       const magic = await this.#read(0, MAGIC.length);
-      if (!equalBytes(magic, MAGIC)) throw this.damage("it is not a backup segment");
+      if (!equalBytes(magic, MAGIC)) throw this.corruptionError("it is not a backup segment");
       this.#hash.update(magic);
       this.offset = magic.length;
     }
-    const head = await this.#read(this.offset, HEAD_BYTES);
-    if (head.length < HEAD_BYTES) return undefined;
-    const view = new DataView(head.buffer, head.byteOffset);
+    const frameHeader = await this.#read(this.offset, FRAME_HEADER_BYTES);
+    if (frameHeader.length < FRAME_HEADER_BYTES) return undefined;
+    const view = new DataView(frameHeader.buffer, frameHeader.byteOffset);
     const length = view.getUint32(0);
-    if (view.getUint32(4) !== ~length >>> 0) throw this.damage(`invalid frame length at byte ${this.offset}`);
-    const end = HEAD_BYTES + length;
+    if (view.getUint32(4) !== ~length >>> 0) {
+      throw this.corruptionError(`invalid frame length at byte ${this.offset}`);
+    }
+    const end = FRAME_HEADER_BYTES + length;
     const frame = await this.#read(this.offset, end + CHECKSUM_BYTES);
     if (frame.length < end + CHECKSUM_BYTES) return undefined;
     const checksum = this.#hash.update(frame.subarray(0, end)).copy().digest().subarray(0, CHECKSUM_BYTES);
     if (!equalBytes(checksum, frame.subarray(end))) {
-      throw this.damage(`SHA-256 mismatch at byte ${this.offset}`);
+      throw this.corruptionError(`SHA-256 mismatch at byte ${this.offset}`);
     }
-    const kind = KIND_BY_CODE.get(head[8]);
-    if (kind === undefined) throw this.damage(`unknown frame type at byte ${this.offset}`);
+    const kind = KIND_BY_CODE.get(frameHeader[8]);
+    if (kind === undefined) throw this.corruptionError(`unknown frame type at byte ${this.offset}`);
     this.#hash.update(checksum);
     this.offset += frame.length;
-    return { kind, payload: frame.subarray(HEAD_BYTES, end) };
+    return { kind, payload: frame.subarray(FRAME_HEADER_BYTES, end) };
   }
 
-  damage(problem: string): FileFault {
-    return new FileFault(this.path, `is damaged: ${problem}`);
+  corruptionError(reason: string): BackupFileError {
+    return new BackupFileError(this.path, `is damaged: ${reason}`);
   }
 
   close(): Promise<void> {
@@ -186,7 +191,7 @@ export class SegmentReader {
               .bytesRead;
         }
       } catch (cause) {
-        throw FileFault.of(this.path, cause);
+        throw BackupFileError.of(this.path, cause);
       }
       [this.#chunk, this.#chunkOffset] = [chunk.subarray(0, filledBytes), offset];
     }
@@ -201,10 +206,10 @@ export function temporaryPath(path: string): string {
 
 const MAGIC = utf8Encode("TIKVBKUP");
 /** Frame type codes: ASCII H, E, N, C and Z. */
-const KINDS = { header: 0x48, entries: 0x45, notes: 0x4e, checkpoint: 0x43, end: 0x5a } as const;
+const FRAME_TYPE_CODES = { header: 0x48, entries: 0x45, notes: 0x4e, checkpoint: 0x43, end: 0x5a } as const;
 const KIND_BY_CODE: ReadonlyMap<number | undefined, SegmentFrame["kind"]> = new Map(
-  (Object.keys(KINDS) as SegmentFrame["kind"][]).map((kind) => [KINDS[kind], kind]),
+  (Object.keys(FRAME_TYPE_CODES) as SegmentFrame["kind"][]).map((kind) => [FRAME_TYPE_CODES[kind], kind]),
 );
-const HEAD_BYTES = 9;
+const FRAME_HEADER_BYTES = 9;
 const CHECKSUM_BYTES = 16;
 const CHUNK_BYTES = 1 << 19;

@@ -2,52 +2,52 @@
 
 import { basename } from "node:path";
 import type { Timestamp } from "../../mod.ts";
-import type { BackupFile, Notes } from "./manifest.ts";
-import { checkpointOf, entryCountOf, type Header, parseJson, readHeader } from "./payloads.ts";
-import { FileFault, SegmentReader } from "./segment.ts";
+import type { BackupFile, CoverageRecords } from "./manifest.ts";
+import { decodeCheckpoint, decodeJson, entryCountOf, readHeader, type SegmentHeader } from "./payloads.ts";
+import { BackupFileError, SegmentReader } from "./segment.ts";
 
 /** The metadata read from the intact prefix of a segment. */
 export interface SegmentScan {
   readonly file: BackupFile;
-  readonly header: Header | undefined;
-  readonly notes: readonly Notes[];
+  readonly header: SegmentHeader | undefined;
+  readonly coverageRecords: readonly CoverageRecords[];
   /** The last checkpoint of a log, with the size, hash and entry count up to it. */
   readonly checkpoint: (Omit<BackupFile, "name"> & { readonly ts: Timestamp }) | undefined;
   /**
    * The end frame of a snapshot part. `start` is the next part's start key, and is absent in the last part.
    */
   readonly end: { readonly start?: Uint8Array | undefined } | undefined;
-  readonly fault: FileFault | undefined;
+  readonly fileError: BackupFileError | undefined;
 }
 
 /** Reads a segment without a manifest. A torn final frame ends the scan and does not count as corruption. */
 export async function scanSegment(path: string): Promise<SegmentScan> {
-  const notes: Notes[] = [];
+  const coverageRecords: CoverageRecords[] = [];
   let reader: SegmentReader | undefined;
   let header: SegmentScan["header"],
     checkpoint: SegmentScan["checkpoint"],
     end: SegmentScan["end"],
-    fault: SegmentScan["fault"];
+    fileError: SegmentScan["fileError"];
   let entries = 0;
   try {
     reader = await SegmentReader.open(path);
-    notes.push(header = await readHeader(reader));
+    coverageRecords.push(header = await readHeader(reader));
     for (let frame; (frame = await reader.next()) !== undefined;) {
       const { kind, payload } = frame;
       if (kind === "entries") entries += entryCountOf(payload);
-      else if (kind === "notes") notes.push(parseJson(payload));
-      else if (kind === "end") end = parseJson(payload);
+      else if (kind === "notes") coverageRecords.push(decodeJson(payload));
+      else if (kind === "end") end = decodeJson(payload);
       else if (kind === "checkpoint") {
-        checkpoint = { ts: checkpointOf(payload), bytes: reader.offset, sha256: reader.sha256, entries };
+        checkpoint = { ts: decodeCheckpoint(payload), bytes: reader.offset, sha256: reader.sha256, entries };
       }
     }
   } catch (error) {
-    if (!(error instanceof FileFault)) throw error;
-    fault = error;
+    if (!(error instanceof BackupFileError)) throw error;
+    fileError = error;
   } finally {
     await reader?.close();
   }
-  const sha256 = fault === undefined && reader?.offset === reader?.size ? reader?.sha256 ?? "" : "";
+  const sha256 = fileError === undefined && reader?.offset === reader?.size ? reader?.sha256 ?? "" : "";
   const file = { name: basename(path), bytes: reader?.size ?? 0, sha256, entries };
-  return { file, header, notes, checkpoint, end, fault };
+  return { file, header, coverageRecords, checkpoint, end, fileError };
 }

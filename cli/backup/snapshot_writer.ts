@@ -8,15 +8,15 @@ import type { Client, Entry, Timestamp } from "../../mod.ts";
 import { contains, keyAfter } from "../../src/bytes/key_range.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
-import { megabytes, StatusLine } from "../terminal/progress.ts";
+import { formatMegabytes, StatusLine } from "../terminal/progress.ts";
 import { compareEntries, formatDifferences, type SortedPages } from "../transfer/compare.ts";
-import { chunksOf } from "../transfer/txn_write.ts";
+import { splitIntoChunks } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { findIntactChain, readEntries } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
-import { type Backup, type BackupFile, bytesOf, type Gap, type SnapshotFile } from "./manifest.ts";
+import { type Backup, type BackupFile, type Gap, type SnapshotFile, totalBytesOf } from "./manifest.ts";
 import { partName, snapshotName } from "./names.ts";
-import { BLOCK_BYTES, entriesPayload, headerPayload, jsonPayload } from "./payloads.ts";
+import { BLOCK_BYTES, encodeEntries, encodeHeader, encodeJson } from "./payloads.ts";
 import { RestoredState } from "./restored_state.ts";
 import { withRetry } from "./retrying.ts";
 import { SegmentWriter } from "./segment.ts";
@@ -56,7 +56,7 @@ export class SnapshotWriter {
     const { signal } = this.#options;
     await this.#resume();
     try {
-      await withRetry(() => this.#scan(), { subject: "the snapshot", signal });
+      await withRetry(() => this.#scan(), { operationName: "the snapshot", signal });
     } catch (error) {
       // If this fails too, the next run resumes after the previous part.
       if (signal.reason instanceof InterruptedError && this.#part) await this.#finishPart().catch(() => {});
@@ -72,7 +72,7 @@ export class SnapshotWriter {
     const [ts, name, { parts }] = [this.#ts, snapshotName(this.#ts), this];
     const path = join(backup.directory, name);
     await backup.lock.assertHeld();
-    const header = headerPayload(backup.manifest, { type: "snapshot", ts, isChecked, parts });
+    const header = encodeHeader(backup.manifest, { type: "snapshot", ts, isChecked, parts });
     const writer = await SegmentWriter.create(path, header);
     await writer.publish(path).finally(() => writer.close());
     const snapshot = {
@@ -112,11 +112,11 @@ export class SnapshotWriter {
     try {
       const remainingRange = { start: this.#start, end: backup.manifest.range.end };
       for await (const page of snapshot.scan(remainingRange, { signal }).pages()) {
-        for (const block of chunksOf(page, BLOCK_BYTES)) await this.#append(block);
+        for (const block of splitIntoChunks(page, BLOCK_BYTES)) await this.#append(block);
         status.show(() => {
           const { entries = 0, writer } = this.#part ?? {};
           return `snapshot: ${this.#entries + entries} entries, ${
-            megabytes(bytesOf(this.parts) + (writer?.bytes ?? 0))
+            formatMegabytes(totalBytesOf(this.parts) + (writer?.bytes ?? 0))
           }`;
         });
         signal.throwIfAborted();
@@ -131,20 +131,20 @@ export class SnapshotWriter {
   }
 
   async #append(entries: readonly Entry[]): Promise<void> {
-    const last = entries.at(-1);
-    if (last === undefined) return;
+    const lastEntry = entries.at(-1);
+    if (lastEntry === undefined) return;
     const part = this.#part ??= await this.#openPart();
-    await part.writer.append("entries", entriesPayload(entries));
+    await part.writer.append("entries", encodeEntries(entries));
     part.entries += entries.length;
-    this.#start = keyAfter(last.key);
-    const isDue = performance.now() - part.openedAt >= this.#options.maxPartDurationMs;
-    if (isDue || part.writer.bytes >= PART_BYTES) await this.#finishPart();
+    this.#start = keyAfter(lastEntry.key);
+    const hasPartTimedOut = performance.now() - part.openedAt >= this.#options.maxPartDurationMs;
+    if (hasPartTimedOut || part.writer.bytes >= MAX_PART_BYTES) await this.#finishPart();
   }
 
   async #openPart(): Promise<OpenPart> {
     const { manifest, lock } = this.#options.backup;
     await lock.assertHeld();
-    const header = headerPayload(manifest, { type: "part", ts: this.#ts, index: this.parts.length });
+    const header = encodeHeader(manifest, { type: "part", ts: this.#ts, index: this.parts.length });
     return {
       writer: await SegmentWriter.create(this.#path, header),
       openedAt: performance.now(),
@@ -154,7 +154,7 @@ export class SnapshotWriter {
 
   async #finishPart(): Promise<void> {
     const { writer, entries } = this.#part ??= await this.#openPart();
-    await writer.append("end", jsonPayload({ start: this.#start }));
+    await writer.append("end", encodeJson({ start: this.#start }));
     await this.#options.backup.lock.assertHeld();
     await writer.publish(this.#path);
     this.#part = undefined;
@@ -194,14 +194,14 @@ export async function checkSnapshot(
   // If a gap affects only a key range, the keys outside it can still be compared.
   const isComparable = (fromTs: Timestamp): boolean =>
     gapsSince(fromTs).every(({ range }) => range !== undefined);
-  const previous = backup.manifest.snapshots.at(-1);
-  if (previous === undefined || !isComparable(previous.ts)) return { isChecked: false };
+  const previousSnapshot = backup.manifest.snapshots.at(-1);
+  if (previousSnapshot === undefined || !isComparable(previousSnapshot.ts)) return { isChecked: false };
   while (backup.manifest.checkpointTs < ts) {
     await delay(POLL_MS);
     signal.throwIfAborted();
   }
   const files = { directory: backup.directory, manifest: { ...backup.manifest, gaps: [] } };
-  const { chain, faults: errors } = await findIntactChain(files, ts, { signal });
+  const { chain, corruptions: errors } = await findIntactChain(files, ts, { signal });
   for (const { message } of errors.values()) warn(message);
   if (chain === undefined || !isComparable(chain.fromTs)) return { isChecked: false };
 
@@ -230,4 +230,4 @@ export async function checkSnapshot(
 const POLL_MS = 25;
 const MAX_DETAIL_LENGTH = 300;
 
-const PART_BYTES = 64_000_000;
+const MAX_PART_BYTES = 64_000_000;

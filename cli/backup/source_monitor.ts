@@ -20,9 +20,9 @@ export class SourceMonitor {
   readonly #registry: BackupRegistry;
   readonly #barrierTtlMs: number;
   /** The last high-water mark (`seenTs`) that PD acknowledged; 0 before the backup is registered. */
-  #seenTs: Timestamp;
+  #highWaterTs: Timestamp;
   /** The latest gap registered in PD. Retention may already have removed its record from the directory. */
-  #knownGap: BackupRegistration["gap"];
+  #registeredGap: BackupRegistration["gap"];
   #pendingSync: Promise<unknown> = Promise.resolve();
   /** A range deletion was running at the last {@linkcode sync}. */
   isDeleting = false;
@@ -36,7 +36,7 @@ export class SourceMonitor {
     this.#registry = new BackupRegistry(client.pd.storage);
     this.#barrierTtlMs = barrierTtlMs;
     const isRegistered = filesOf(backup.manifest).some(({ name }) => !isFormat1(name));
-    this.#seenTs = isRegistered ? backup.manifest.checkpointTs : 0n as Timestamp;
+    this.#highWaterTs = isRegistered ? backup.manifest.checkpointTs : 0n as Timestamp;
   }
 
   /**
@@ -46,7 +46,7 @@ export class SourceMonitor {
    */
   sync(readTs: Timestamp, signal: AbortSignal): Promise<void> {
     const syncPromise = this.#pendingSync.then(() =>
-      withRetry(() => this.#sync(readTs, signal), { subject: "the backup", signal })
+      withRetry(() => this.#sync(readTs, signal), { operationName: "the backup", signal })
     );
     // The caller receives the error through the returned promise.
     this.#pendingSync = syncPromise.catch(() => {});
@@ -62,7 +62,7 @@ export class SourceMonitor {
       await this.#putRegistration({ barrierTtlMs: this.#barrierTtlMs });
       throw error;
     });
-    await this.sync(this.#seenTs, signal);
+    await this.sync(this.#highWaterTs, signal);
   }
 
   /**
@@ -73,7 +73,9 @@ export class SourceMonitor {
     await this.#pendingSync;
     const timeout = new AbortController();
     const timer = setTimeout(() => timeout.abort(), CLOSE_TIMEOUT_MS);
-    await this.#sync(this.#seenTs, timeout.signal, releaseOnExit ? 0 : this.#barrierTtlMs).catch(() => {});
+    await this.#sync(this.#highWaterTs, timeout.signal, releaseOnExit ? 0 : this.#barrierTtlMs).catch(
+      () => {},
+    );
     clearTimeout(timer);
   }
 
@@ -88,28 +90,28 @@ export class SourceMonitor {
       this.#registry.deletions(name, { signal }),
       this.#client.pd.timestamp({ signal }),
     ]);
-    this.#knownGap = current?.gap;
+    this.#registeredGap = current?.gap;
     await this.#saveGaps([
-      ...this.#detectRevert(current, nowTs),
+      ...this.#detectRollback(current, nowTs),
       ...this.#findMissedGaps(current, { deletions, nowTs }),
     ]);
     this.isDeleting = deletions.some(({ untilTs }) => untilTs > nowTs);
-    const seenTs = [readTs, current?.seenTs ?? readTs, this.#seenTs].reduce((a, b) => a > b ? a : b);
+    const seenTs = [readTs, current?.seenTs ?? readTs, this.#highWaterTs].reduce((a, b) => a > b ? a : b);
     const previousRegistration = await this.#putRegistration({ seenTs, barrierTtlMs, signal });
     // The cluster may also have been reverted between the read and the write of the registration.
     if ((previousRegistration?.seenTs ?? 0n) < (current?.seenTs ?? 0n)) {
       await this.#saveGaps(
-        this.#detectRevert(previousRegistration, await this.#client.pd.timestamp({ signal })),
+        this.#detectRollback(previousRegistration, await this.#client.pd.timestamp({ signal })),
       );
     }
-    this.#seenTs = seenTs;
+    this.#highWaterTs = seenTs;
     for (const deletion of deletions) {
       if (deletion.untilTs <= nowTs) await this.#registry.acknowledge(name, deletion, { signal });
     }
   }
 
-  #detectRevert(current: BackupRegistration | undefined, nowTs: Timestamp): Gap[] {
-    if ((current?.seenTs ?? 0n) >= this.#seenTs) return [];
+  #detectRollback(current: BackupRegistration | undefined, nowTs: Timestamp): Gap[] {
+    if ((current?.seenTs ?? 0n) >= this.#highWaterTs) return [];
     const { checkpointTs: fromTs } = this.#backup.manifest;
     return [{ cause: "source-reverted", fromTs, toTs: nowTs > fromTs ? nowTs : fromTs + 1n as Timestamp }];
   }
@@ -157,17 +159,17 @@ export class SourceMonitor {
   }
 
   #putRegistration(
-    { seenTs = this.#seenTs, barrierTtlMs, signal }: {
+    { seenTs = this.#highWaterTs, barrierTtlMs, signal }: {
       seenTs?: Timestamp;
       barrierTtlMs: number;
       signal?: AbortSignal;
     },
   ): Promise<BackupRegistration | undefined> {
     const { barrier: name, keyspace, range, checkpointTs, gaps } = this.#backup.manifest;
-    const last = gaps.at(-1);
-    const gap = last === undefined || last.toTs < (this.#knownGap?.toTs ?? 0n)
-      ? this.#knownGap
-      : { fromTs: last.fromTs, toTs: last.toTs };
+    const lastGap = gaps.at(-1);
+    const gap = lastGap === undefined || lastGap.toTs < (this.#registeredGap?.toTs ?? 0n)
+      ? this.#registeredGap
+      : { fromTs: lastGap.fromTs, toTs: lastGap.toTs };
     const heldUntilTs = seenTs + timestampOf(Math.ceil(barrierTtlMs)) as Timestamp;
     return this.#registry.put({ name, keyspace, range, checkpointTs, seenTs, heldUntilTs, gap }, { signal });
   }

@@ -14,13 +14,13 @@ import {
 } from "./manifest.ts";
 
 /** A timestamp interval. In a restorable window, both bounds are inclusive. */
-export interface Window {
+export interface TimestampWindow {
   readonly fromTs: Timestamp;
   readonly toTs: Timestamp;
 }
 
 /** A snapshot and the logs that continue it without a gap. */
-export interface Chain extends Window {
+export interface RestoreChain extends TimestampWindow {
   readonly snapshot: SnapshotFile;
   readonly logs: readonly LogFile[];
 }
@@ -36,21 +36,21 @@ export type CorruptionsByFile = ReadonlyMap<string, Corruption>;
 type BackupFiles = Pick<Manifest, "snapshots" | "logs" | "gaps">;
 
 /** The restorable windows, oldest first. */
-export function windowsOf(files: BackupFiles): Window[] {
-  const windows: Window[] = [];
+export function restorableWindows(files: BackupFiles): TimestampWindow[] {
+  const windows: TimestampWindow[] = [];
   for (const snapshot of files.snapshots) {
     if (snapshot.ts <= (windows.at(-1)?.toTs ?? 0n)) continue;
-    const { fromTs, toTs } = chainOf(snapshot, files);
+    const { fromTs, toTs } = buildChain(snapshot, files);
     if (toTs >= fromTs) windows.push({ fromTs, toTs });
   }
   return windows;
 }
 
 /** Returns the gaps in log coverage between the first snapshot and the checkpoint. */
-export function coverageGapsOf(
+export function findCoverageGaps(
   { snapshots, logs, checkpointTs }: Omit<BackupFiles, "gaps"> & Pick<Manifest, "checkpointTs">,
-): Window[] {
-  const windows = windowsOf({ snapshots, logs, gaps: [] });
+): TimestampWindow[] {
+  const windows = restorableWindows({ snapshots, logs, gaps: [] });
   // A new snapshot can be later than the checkpoint until the log catches up; that is not a gap.
   return windows.flatMap(({ toTs: fromTs }, index) =>
     fromTs >= checkpointTs ? [] : [{ fromTs, toTs: windows[index + 1]?.fromTs ?? checkpointTs }]
@@ -60,9 +60,9 @@ export function coverageGapsOf(
 /** Returns the intervals not yet verified against a snapshot. They may lack writes that bypassed the log. */
 export function unverifiedWindows(
   { snapshots, gaps }: Omit<BackupFiles, "logs">,
-  windows: readonly Window[],
-): Window[] {
-  const verified = snapshots.flatMap(({ ts: toTs, isChecked }, index): Window[] => {
+  windows: readonly TimestampWindow[],
+): TimestampWindow[] {
+  const verified = snapshots.flatMap(({ ts: toTs, isChecked }, index): TimestampWindow[] => {
     const previousTs = snapshots[index - 1]?.ts ?? toTs;
     // If there is a gap since the previous listed snapshot, this one was verified against a snapshot that is
     // missing from the directory. Only its own timestamp then counts as verified.
@@ -70,7 +70,7 @@ export function unverifiedWindows(
     return isChecked ? [{ fromTs: hasGap ? toTs : previousTs, toTs }] : [];
   });
   return windows.flatMap(({ fromTs, toTs }) => {
-    const unverified: Window[] = [];
+    const unverified: TimestampWindow[] = [];
     for (const interval of verified) {
       if (interval.toTs < fromTs || interval.fromTs > toTs) continue;
       if (interval.fromTs > fromTs) unverified.push({ fromTs, toTs: interval.fromTs - 1n as Timestamp });
@@ -87,14 +87,14 @@ export function latestTs({ snapshots, checkpointTs }: Manifest): Timestamp {
 }
 
 /** Returns the files needed to restore to `ts`, or undefined if `ts` is not restorable. */
-export function chainTo(files: BackupFiles, ts: Timestamp): Chain | undefined {
+export function findChain(files: BackupFiles, ts: Timestamp): RestoreChain | undefined {
   const snapshot = files.snapshots.findLast((file) => file.ts <= ts);
   const logs = snapshot?.ts === ts ? [] : files.logs.filter(({ fromTs }) => fromTs < ts);
-  const chain = snapshot && chainOf(snapshot, { ...files, logs });
+  const chain = snapshot && buildChain(snapshot, { ...files, logs });
   return chain !== undefined && chain.toTs >= ts ? { ...chain, toTs: ts } : undefined;
 }
 
-export function filesOfChain({ snapshot, logs }: Chain): BackupFile[] {
+export function filesOfChain({ snapshot, logs }: RestoreChain): BackupFile[] {
   return [...dataFilesOf(snapshot), ...logs];
 }
 
@@ -102,7 +102,7 @@ export function filesOfChain({ snapshot, logs }: Chain): BackupFile[] {
  * Like `filesOfChain()`, plus the file that lists the snapshot's parts, which is needed to rebuild the
  * manifest.
  */
-export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
+export function allFilesOfChain({ snapshot, logs }: RestoreChain): BackupFile[] {
   return filesOf({ snapshots: [snapshot], logs });
 }
 
@@ -121,13 +121,13 @@ export function withoutCorruptFiles<T extends BackupFiles>(files: T, corruptions
 }
 
 /** For example `2026-01-01T00:00:00.000Z to 2026-01-02T00:00:00.000Z`. */
-export function formatWindows(windows: readonly Window[]): string {
+export function formatWindows(windows: readonly TimestampWindow[]): string {
   const texts = windows.map(({ fromTs, toTs }) => `${formatTime(fromTs)} to ${formatTime(toTs)}`);
   return texts.join(", and ") || "nothing";
 }
 
 /** The longest chain from a snapshot. `toTs` is before `fromTs` if the snapshot itself is in a gap. */
-function chainOf(snapshot: SnapshotFile, files: BackupFiles): Chain {
+function buildChain(snapshot: SnapshotFile, files: BackupFiles): RestoreChain {
   const logs: LogFile[] = [];
   let toTs = snapshot.ts;
   for (const log of files.logs) {

@@ -3,37 +3,43 @@
 
 import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { Pd, v1Codec, v2Codec } from "../../src/pd/mod.ts";
-import { type CommandLine, connectOptionsOf, keyspaceOf, pdAddressesOf, rangeOf } from "../args/options.ts";
+import {
+  type CommandLine,
+  getPdAddresses,
+  keyspaceOf,
+  loadConnectOptions,
+  parseRange,
+} from "../args/options.ts";
 import type { Print } from "../terminal/output.ts";
 import { checkDataMode } from "./data_mode.ts";
 
 /** The part of a command that needs a client. Returns the exit code. */
-export type ClientWork = (client: Client, print: Print) => Promise<number>;
+export type ClientCommand = (client: Client, print: Print) => Promise<number>;
 
 /** Runs a command and returns its exit code. */
-export type Run = (args: CommandLine, print: Print) => Promise<number>;
+export type CommandHandler = (args: CommandLine, print: Print) => Promise<number>;
 
-export const FAILED = 3;
+export const EXIT_FAILED = 3;
 
 /** Connects with the command line's options. `dataMode` overrides `--txn`. */
-export async function connectFor(
+export async function connectFromArgs(
   args: CommandLine,
   { dataMode: mode, tracer }: Pick<ConnectOptions, "dataMode" | "tracer"> = {},
 ): Promise<Client> {
   mode ??= args.values.txn === true ? "txn" : "raw";
-  return await connect(pdAddressesOf(args), { ...await connectOptionsOf(args), dataMode: mode, tracer });
+  return await connect(getPdAddresses(args), { ...await loadConnectOptions(args), dataMode: mode, tracer });
 }
 
 /** Creates a command that validates its input before connecting. */
 export function withPreparation(
-  prepare: (args: CommandLine) => ClientWork | Promise<ClientWork>,
+  prepare: (args: CommandLine) => ClientCommand | Promise<ClientCommand>,
   mode?: "txn",
-): Run {
+): CommandHandler {
   return async (args, print) => {
-    const work = await prepare(args);
-    const client = await connectFor(args, { dataMode: mode });
+    const clientCommand = await prepare(args);
+    const client = await connectFromArgs(args, { dataMode: mode });
     try {
-      return await work(client, print);
+      return await clientCommand(client, print);
     } finally {
       await client.close();
     }
@@ -42,14 +48,14 @@ export function withPreparation(
 
 /** Creates a transactional command that calls `checkDataMode()` after connecting. */
 export function withDataModeCheck(
-  prepare: (args: CommandLine) => ClientWork | Promise<ClientWork>,
+  prepare: (args: CommandLine) => ClientCommand | Promise<ClientCommand>,
   action: "subscribe" | "txn-write",
-): Run {
+): CommandHandler {
   return withPreparation(async (args) => {
-    const work = await prepare(args);
+    const clientCommand = await prepare(args);
     return async (client, print) => {
-      await checkDataMode(args, { action, range: rangeOf(args) });
-      return await work(client, print);
+      await checkDataMode(args, { action, range: parseRange(args) });
+      return await clientCommand(client, print);
     };
   }, "txn");
 }
@@ -57,15 +63,15 @@ export function withDataModeCheck(
 export function withClient(
   command: (client: Client, args: CommandLine, print: Print) => Promise<number>,
   mode?: "txn",
-): Run {
+): CommandHandler {
   return withPreparation((args) => (client, print) => command(client, args, print), mode);
 }
 
-export function withPd(command: (pd: Pd, args: CommandLine, print: Print) => Promise<void>): Run {
+export function withPd(command: (pd: Pd, args: CommandLine, print: Print) => Promise<void>): CommandHandler {
   return async (args, print) => {
-    const options = await connectOptionsOf(args);
+    const options = await loadConnectOptions(args);
     const { tls, addressMap, timeoutMs, connectTimeoutMs } = options;
-    const pd = await Pd.connect(pdAddressesOf(args), { tls, addressMap, timeoutMs, connectTimeoutMs });
+    const pd = await Pd.connect(getPdAddresses(args), { tls, addressMap, timeoutMs, connectTimeoutMs });
     try {
       const mode = args.values.txn === true ? "txn" : "raw";
       const keyspace = keyspaceOf(options);

@@ -10,13 +10,13 @@ import { toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
 import {
   type CommandLine,
-  connectOptionsOf,
+  getNumberOption,
+  getPdAddresses,
+  getStringOption,
   isApiV1,
-  numberOf,
-  pdAddressesOf,
-  textOf,
+  loadConnectOptions,
 } from "../args/options.ts";
-import { formatBytes, quoted } from "../formats/encoding.ts";
+import { formatBytes, quoteForMessage } from "../formats/encoding.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import { DataProbe, isMvccKey, QUICK_SAMPLE, THOROUGH_SAMPLE, TIMESTAMP_BYTES } from "./data_probe.ts";
@@ -35,7 +35,7 @@ export type DataAccess =
  * modes. Call it after connecting. A no-op on API V1TTL and V2.
  */
 export async function checkDataMode(args: CommandLine, access: DataAccess): Promise<void> {
-  const options = await connectOptionsOf(args);
+  const options = await loadConnectOptions(args);
   if (!isApiV1(options)) return;
   const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
   if (args.values["allow-mixed"] === true && !isDestructive) return;
@@ -44,8 +44,8 @@ export async function checkDataMode(args: CommandLine, access: DataAccess): Prom
   const isRequired = isDestructive || access.action === "subscribe";
   const timeoutMs = isRequired
     ? options.timeoutMs
-    : Math.min(numberOf(args, "timeout-ms") ?? Infinity, PROBE_TIMEOUT_MS);
-  const client = await connect(pdAddressesOf(args), { ...options, dataMode: "raw", timeoutMs });
+    : Math.min(getNumberOption(args, "timeout-ms") ?? Infinity, PROBE_TIMEOUT_MS);
+  const client = await connect(getPdAddresses(args), { ...options, dataMode: "raw", timeoutMs });
   try {
     await checkAccess(client, args, access);
   } catch (error) {
@@ -71,7 +71,7 @@ export function writeAccessOf(
  * Whether a raw put of this key can crash a store that serves a change feed, or corrupt a transactional
  * value.
  */
-export function isHazardousKey(key: Uint8Array): boolean {
+export function isUnsafeRawKey(key: Uint8Array): boolean {
   return key.length < TIMESTAMP_BYTES || isMvccKey(key);
 }
 
@@ -80,8 +80,8 @@ export function isHazardousKey(key: Uint8Array): boolean {
  * store parses each write to these column families, and panics on some malformed records (`decode_write` and
  * `decode_lock` in TiKV's `components/resolved_ts/src/cmd.rs`, v8.5.7).
  */
-export function valueHazardOf(args: CommandLine, value: Uint8Array): string | undefined {
-  const columnFamily = textOf(args, "cf") ?? "default";
+export function unsafeValueReason(args: CommandLine, value: Uint8Array): string | undefined {
+  const columnFamily = getStringOption(args, "cf") ?? "default";
   const typeByte = String.fromCharCode(value[0] ?? 0);
   if (args.values["allow-mixed"] === true || RECORD_TYPES.get(columnFamily)?.includes(typeByte) !== true) {
     return undefined;
@@ -92,8 +92,8 @@ export function valueHazardOf(args: CommandLine, value: Uint8Array): string | un
 
 /** Throws if a raw put of this value can crash a store. */
 export function assertSafeValue(args: CommandLine, value: Uint8Array): void {
-  const hazard = valueHazardOf(args, value);
-  if (hazard !== undefined) throw new InputError(`${args.command} is refused: ${hazard}`);
+  const reason = unsafeValueReason(args, value);
+  if (reason !== undefined) throw new InputError(`${args.command} is refused: ${reason}`);
 }
 
 /**
@@ -118,16 +118,16 @@ async function checkAccess(client: Client, args: CommandLine, access: DataAccess
     case "subscribe":
     case "txn-write": {
       const sampleSize = access.action === "subscribe" ? THOROUGH_SAMPLE : QUICK_SAMPLE;
-      const key = await probe.rawKey({ ...sampleSize, start: toRange(access.range ?? {}).start });
+      const key = await probe.sampleRawKey({ ...sampleSize, start: toRange(access.range ?? {}).start });
       if (key === undefined) return;
-      const evidence = `this API V1 cluster has raw data, such as the key ${
-        quoted(formatBytes(key, "typed"))
+      const rawDataMessage = `this API V1 cluster has raw data, such as the key ${
+        quoteForMessage(formatBytes(key, "typed"))
       }`;
       if (access.action === "txn-write") {
-        return warn(`${evidence}, and ${args.command} is transactional; ${MIXED_MODE_WARNING}`);
+        return warn(`${rawDataMessage}, and ${args.command} is transactional; ${MIXED_MODE_WARNING}`);
       }
       throw new InputError(
-        `${args.command} is refused: ${evidence}, and a raw write can crash a store that serves a change feed; ` +
+        `${args.command} is refused: ${rawDataMessage}, and a raw write can crash a store that serves a change feed; ` +
           "delete the raw data, use API V2, or pass --allow-mixed if nothing writes raw data any more",
       );
     }
@@ -135,15 +135,15 @@ async function checkAccess(client: Client, args: CommandLine, access: DataAccess
     case "raw-delete":
       return await checkRawKeys(client, args, access);
     case "raw-delete-range": {
-      const advice = await otherModeHint(args, access.range) ??
+      const hint = await dataModeHint(args, access.range) ??
         await mvccVersionsHint(probe, args, access.range);
-      if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
+      if (hint !== undefined) throw new UsageError(`nothing is deleted: ${hint}`);
       return;
     }
     case "raw-split":
       // Transactions cannot read a region that begins or ends at a raw key.
       if (
-        await otherModeHint(args, {}) || await probe.hasTransactions({ ...THOROUGH_SAMPLE, start: undefined })
+        await dataModeHint(args, {}) || await probe.hasTransactions({ ...THOROUGH_SAMPLE, start: undefined })
       ) {
         throw new InputError("Nothing is split: the range has transactional data: pass --txn");
       }
@@ -159,7 +159,7 @@ async function mvccVersionsHint(
   args: CommandLine,
   range: RangeInput,
 ): Promise<string | undefined> {
-  if (!await probe.hasMvccKeys(toRange(range), textOf(args, "cf") ?? "default")) return undefined;
+  if (!await probe.hasMvccKeys(toRange(range), getStringOption(args, "cf") ?? "default")) return undefined;
   return "the range has MVCC versions of transactional data: pass --txn, or delete the raw keys by name";
 }
 
@@ -168,35 +168,38 @@ async function checkRawKeys(
   args: CommandLine,
   { action, keys }: Extract<DataAccess, { readonly keys: unknown }>,
 ): Promise<void> {
-  const hazard = hazardOf(keys, { isPut: action === "raw-put", columnFamily: textOf(args, "cf") });
-  let evidence: string | undefined;
+  const reason = unsafeKeyReason(keys, {
+    isPut: action === "raw-put",
+    columnFamily: getStringOption(args, "cf"),
+  });
+  let rawDataMessage: string | undefined;
   if (await new DataProbe(client).hasTransactions({ ...QUICK_SAMPLE, start: keys[0] })) {
-    evidence = "has transactional data";
-  } else if (hazard !== undefined) {
+    rawDataMessage = "has transactional data";
+  } else if (reason !== undefined) {
     // A backup or copy of an empty range has no data to detect, so check for the GC barrier of its change
     // feed.
     const feedBarrier = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
       ttlMs > 0 && FEED_BARRIER_NAME.test(name)
     );
     if (feedBarrier !== undefined) {
-      evidence = `is followed by a change feed (GC barrier ${quoted(feedBarrier.name)})`;
+      rawDataMessage = `is followed by a change feed (GC barrier ${quoteForMessage(feedBarrier.name)})`;
     }
   }
-  if (evidence === undefined) return;
-  const advice = args.command === "cas" ? "use a transaction" : "pass --txn";
-  if (hazard === undefined) {
+  if (rawDataMessage === undefined) return;
+  const hint = args.command === "cas" ? "use a transaction" : "pass --txn";
+  if (reason === undefined) {
     return warn(
-      `this API V1 cluster ${evidence}, and ${args.command} changes raw data: ${advice}; ${MIXED_MODE_WARNING}`,
+      `this API V1 cluster ${rawDataMessage}, and ${args.command} changes raw data: ${hint}; ${MIXED_MODE_WARNING}`,
     );
   }
   throw new InputError(
-    `${args.command} is refused: this API V1 cluster ${evidence}, and ${hazard}; ` +
-      `${advice}, or pass --allow-mixed to accept the risk`,
+    `${args.command} is refused: this API V1 cluster ${rawDataMessage}, and ${reason}; ` +
+      `${hint}, or pass --allow-mixed to accept the risk`,
   );
 }
 
 /** Returns why raw writes to these keys are unsafe on a cluster with transactions, or undefined. */
-function hazardOf(
+function unsafeKeyReason(
   keys: readonly Uint8Array[],
   { isPut, columnFamily }: { readonly isPut: boolean; readonly columnFamily: string | undefined },
 ): string | undefined {
@@ -204,9 +207,11 @@ function hazardOf(
     return `a raw write to the ${columnFamily} column family can corrupt transactions or crash a store`;
   }
   if (keys.some((key) => isMvccKey(key))) return "the raw key may hold the value of a transaction";
-  const shortKey = isPut ? keys.find(isHazardousKey) : undefined;
+  const shortKey = isPut ? keys.find(isUnsafeRawKey) : undefined;
   return shortKey &&
-    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(formatBytes(shortKey, "typed"))}, ` +
+    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${
+        quoteForMessage(formatBytes(shortKey, "typed"))
+      }, ` +
       "crashes a store that serves a change feed";
 }
 
@@ -214,19 +219,19 @@ function hazardOf(
  * Returns a hint if the range has data of the other mode: raw data with `--txn`, transactional data without.
  * Reading in the wrong mode returns nothing, or MVCC internals. Throws if the cluster does not respond.
  */
-export async function otherModeHint(
+export async function dataModeHint(
   args: CommandLine,
   range: RangeInput,
   timeoutMs?: number,
 ): Promise<string | undefined> {
   const isTxn = args.values.txn === true;
   const options = {
-    ...await connectOptionsOf(args),
+    ...await loadConnectOptions(args),
     mode: isTxn ? "raw" : "txn",
     ...timeoutMs === undefined ? {} : { timeoutMs },
   } as const;
   try {
-    const client = await connect(pdAddressesOf(args), options);
+    const client = await connect(getPdAddresses(args), options);
     try {
       if (isTxn) {
         // A raw scan also returns MVCC-encoded values from the default CF, even deleted ones until GC runs.
@@ -251,7 +256,7 @@ export async function otherModeHint(
 
 /** Whether a range has raw data, regardless of `--txn`. */
 export async function hasRawData(args: CommandLine, range: RangeInput): Promise<boolean> {
-  return await otherModeHint({ ...args, values: { ...args.values, txn: true } }, range) !== undefined;
+  return await dataModeHint({ ...args, values: { ...args.values, txn: true } }, range) !== undefined;
 }
 
 /**

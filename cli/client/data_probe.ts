@@ -13,7 +13,7 @@ export const TIMESTAMP_BYTES = 8;
 /**
  * The regions to probe: up to `regions` from the start of the key space, and up to `regions` from `start`.
  */
-export interface Sample {
+export interface SampleOptions {
   readonly start: Uint8Array | undefined;
   readonly regions: number;
   /** The number of pages of transactional values to skip when searching for a raw key. */
@@ -21,9 +21,9 @@ export interface Sample {
 }
 
 /** A sample that is cheap enough for every write. */
-export const QUICK_SAMPLE: Omit<Sample, "start"> = { regions: 16, pages: 2 };
+export const QUICK_SAMPLE: Omit<SampleOptions, "start"> = { regions: 16, pages: 2 };
 /** A larger sample, for long-running commands. */
-export const THOROUGH_SAMPLE: Omit<Sample, "start"> = { regions: 256, pages: 64 };
+export const THOROUGH_SAMPLE: Omit<SampleOptions, "start"> = { regions: 256, pages: 64 };
 
 /** Whether a key in this column family is MVCC-encoded. */
 export function isMvccKey(key: Uint8Array, columnFamily: string = "default"): boolean {
@@ -43,7 +43,7 @@ export class DataProbe {
   }
 
   /** Returns a raw key, if the sample has one. */
-  async rawKey(sample: Sample): Promise<Uint8Array | undefined> {
+  async sampleRawKey(sample: SampleOptions): Promise<Uint8Array | undefined> {
     for await (const { range } of this.#sampleRanges(sample)) {
       const key = await findRawKey(this.#client.raw, range, sample.pages) ??
         await this.#rawKeyInTxnCfs(range);
@@ -53,7 +53,7 @@ export class DataProbe {
   }
 
   /** Whether the sample has a committed key or a lock. */
-  async hasTransactions(sample: Sample): Promise<boolean> {
+  async hasTransactions(sample: SampleOptions): Promise<boolean> {
     for await (const { range, regions } of this.#sampleRanges(sample)) {
       // A transactional read can panic on a raw value that it parses as a lock or a write record.
       if (await this.#rawKeyInTxnCfs(range) !== undefined) continue;
@@ -90,7 +90,9 @@ export class DataProbe {
     return result.flat();
   }
 
-  async *#sampleRanges(sample: Sample): AsyncGenerator<{ range: KeyRange; regions: PdRegion[] }, void> {
+  async *#sampleRanges(
+    sample: SampleOptions,
+  ): AsyncGenerator<{ range: KeyRange; regions: PdRegion[] }, void> {
     // The memcomparable encoding leaves the first 8 bytes of a key unchanged.
     for (const start of sample.start?.length ? [sample.start.subarray(0, 8), EMPTY] : [EMPTY]) {
       const regions: PdRegion[] = [];
@@ -112,11 +114,11 @@ async function findRawKey(raw: Raw, range: KeyRange, pages: number): Promise<Uin
   for (let page = 0; page < pages; page++) {
     const keys = await raw.scanKeys({ start, end: range.end }, { limit: PAGE_KEYS }).toArray();
     const result = keys.find((key) => !isMvccKey(key));
-    const last = keys[PAGE_KEYS - 1];
-    if (result !== undefined || last === undefined) return result;
+    const lastKey = keys[PAGE_KEYS - 1];
+    if (result !== undefined || lastKey === undefined) return result;
     // Skip all keys with the same prefix. The prefix starts at 7 bytes, so that no key short enough to crash
     // a store is skipped, and shrinks on later pages to cover the range.
-    start = prefixEnd(last.subarray(0, Math.max(1, TIMESTAMP_BYTES - 1 - (page >> 2))));
+    start = prefixEnd(lastKey.subarray(0, Math.max(1, TIMESTAMP_BYTES - 1 - (page >> 2))));
     if (!contains(range, start) || start.length === 0) return undefined;
   }
   return undefined;

@@ -14,7 +14,7 @@ import {
   type Timestamp,
 } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type CommandLine, connectOptionsOf, keyspaceOf, textOf } from "../args/options.ts";
+import { type CommandLine, getStringOption, keyspaceOf, loadConnectOptions } from "../args/options.ts";
 import { commitWrites } from "../transfer/txn_write.ts";
 
 /** An entry to write; only raw data can have a TTL. */
@@ -32,7 +32,7 @@ export interface DataStore {
   batchGet(keys: readonly Uint8Array[]): Promise<{ get(key: Uint8Array): Uint8Array | undefined }>;
   batchPut(entries: readonly (readonly [Uint8Array, Uint8Array])[], options: PutOptions): Promise<void>;
   /** Like `batchPut`, but takes a TTL per entry and allows empty values in transactions. */
-  restore(entries: readonly StoredEntry[]): Promise<void>;
+  writeEntries(entries: readonly StoredEntry[]): Promise<void>;
   batchDelete(keys: readonly Uint8Array[]): Promise<void>;
   deleteRange(range: RangeInput): Promise<void>;
   scan(range: RangeInput, options: DataScanOptions): Promise<ScanResult<Entry>>;
@@ -41,16 +41,16 @@ export interface DataStore {
 }
 
 /** Returns the raw API, or with `--txn` the transactional API, reading at `--ts` if given. */
-export function storeOf(client: Client, args: CommandLine): DataStore {
-  const columnFamily = textOf(args, "cf");
+export function createDataStore(client: Client, args: CommandLine): DataStore {
+  const columnFamily = getStringOption(args, "cf");
   if (args.values.txn !== true) {
-    if (textOf(args, "ts") !== undefined) throw new UsageError("--ts requires --txn");
-    const raw = rawOf(client, args);
+    if (getStringOption(args, "ts") !== undefined) throw new UsageError("--ts requires --txn");
+    const raw = getRawClient(client, args);
     return {
       get: (key) => raw.get(key),
       batchGet: (keys) => raw.batchGet(keys),
       batchPut: (entries, options) => raw.batchPut(entries, options),
-      restore: (entries) => raw.batchPut(entries),
+      writeEntries: (entries) => raw.batchPut(entries),
       batchDelete: (keys) => raw.batchDelete(keys),
       deleteRange: (range) => raw.deleteRange(range),
       scan: (range, options) => Promise.resolve(raw.scan(range, options)),
@@ -59,7 +59,7 @@ export function storeOf(client: Client, args: CommandLine): DataStore {
     };
   }
   if (columnFamily !== undefined) throw new UsageError("--cf cannot be combined with --txn");
-  const ts = timestampOf(args);
+  const ts = parseTsOption(args);
   return {
     get: async (key) => await (await client.snapshot({ ts })).get(key),
     batchGet: async (keys) => await (await client.snapshot({ ts })).batchGet(keys),
@@ -69,7 +69,7 @@ export function storeOf(client: Client, args: CommandLine): DataStore {
         for (const [key, value] of entries) txn.put(key, value);
       });
     },
-    restore: (entries) => commitWrites(client, entries),
+    writeEntries: (entries) => commitWrites(client, entries),
     async batchDelete(keys): Promise<void> {
       await client.transaction((txn) => {
         for (const key of keys) txn.delete(key);
@@ -87,14 +87,14 @@ export function storeOf(client: Client, args: CommandLine): DataStore {
 }
 
 /** Returns the raw API for the column family given by `--cf`. */
-export function rawOf(client: Client, args: CommandLine): Raw {
-  const columnFamily = textOf(args, "cf");
+export function getRawClient(client: Client, args: CommandLine): Raw {
+  const columnFamily = getStringOption(args, "cf");
   return columnFamily === undefined ? client.raw : client.raw.columnFamily(columnFamily);
 }
 
 /** Parses `--ts`. */
-export function timestampOf(args: CommandLine): Timestamp | undefined {
-  const text = textOf(args, "ts");
+export function parseTsOption(args: CommandLine): Timestamp | undefined {
+  const text = getStringOption(args, "ts");
   if (text === undefined) return undefined;
   if (!/^\d{1,19}$/.test(text)) {
     throw new UsageError(`--ts takes a timestamp, as tso prints it, not "${text}"`);
@@ -112,7 +112,7 @@ export function timestampOf(args: CommandLine): Timestamp | undefined {
  */
 export async function supportsTtl(client: Client, args: CommandLine): Promise<boolean> {
   if (args.values.txn === true) return false;
-  if (keyspaceOf(await connectOptionsOf(args)) !== undefined) return true;
+  if (keyspaceOf(await loadConnectOptions(args)) !== undefined) return true;
   const probe = client.plan(Rpc.rawBatchPut, { ttls: [1n, 1n] }).toKeys(
     [Uint8Array.of(0)],
     () => ({ pairs: [] }),

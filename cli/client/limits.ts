@@ -2,7 +2,7 @@
 
 import { resolveSettings } from "../../src/config/settings.ts";
 import { maxKeyLength, maxValueLength } from "../../src/plan/size_limits.ts";
-import { type CommandLine, connectOptionsOf } from "../args/options.ts";
+import { type CommandLine, loadConnectOptions } from "../args/options.ts";
 
 export interface SizeLimits {
   readonly keyBytes: number;
@@ -12,8 +12,8 @@ export interface SizeLimits {
   valueBytes(keyBytes: number): number;
 }
 
-export async function limitsOf(args: CommandLine): Promise<SizeLimits> {
-  const settings = resolveSettings(await connectOptionsOf(args));
+export async function loadSizeLimits(args: CommandLine): Promise<SizeLimits> {
+  const settings = resolveSettings(await loadConnectOptions(args));
   const mode = args.values.txn === true || TXN_COMMANDS.has(args.command) ? "txn" : "raw";
   const { apiVersion, maxEntryBytes } = settings;
   const format = mode === "txn" ? mode : apiVersion;
@@ -28,7 +28,7 @@ export async function limitsOf(args: CommandLine): Promise<SizeLimits> {
 }
 
 /** Returns an error message if the entry exceeds a size limit. */
-export function sizeErrorOf(
+export function sizeLimitError(
   [key, value]: readonly [key: Uint8Array, value: Uint8Array],
   { keyBytes, entryBytes, valueBytes }: SizeLimits,
 ): string | undefined {

@@ -4,17 +4,17 @@
 import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
 import { parseDuration } from "../args/duration.ts";
-import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
+import { type CommandLine, getNumberOption, getStringOption, parseRange } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
 import { encodeField, type Encodings } from "../formats/export_format.ts";
 import { withInterrupt } from "../terminal/interrupt.ts";
-import { json } from "../terminal/output.ts";
+import { formatJson } from "../terminal/output.ts";
 import { spillDirectory } from "../transfer/files.ts";
 
 /** Prints the transactions of a range until Ctrl-C or `--limit`. */
-export function changes(args: CommandLine): ClientWork {
-  const startPosition = sinceOf(args);
-  const limit = numberOf(args, "limit") ?? Infinity;
+export function changes(args: CommandLine): ClientCommand {
+  const startPosition = parseSince(args);
+  const limit = getNumberOption(args, "limit") ?? Infinity;
   return async (client, print) => {
     await withInterrupt(async (signal) => {
       const options = {
@@ -25,11 +25,11 @@ export function changes(args: CommandLine): ClientWork {
         spillDirectory: spillDirectory(),
       };
       let count = 0;
-      for await (const event of client.changes(rangeOf(args), options)) {
+      for await (const event of client.changes(parseRange(args), options)) {
         if (event.kind !== "transaction") continue;
         const { ts, startTs, cursor } = event;
         const changeRecords = event.changes.map((change) => changeToJson(change, args));
-        await print(json({ ts, startTs, cursor, changes: changeRecords }));
+        await print(formatJson({ ts, startTs, cursor, changes: changeRecords }));
         if (++count >= limit) return;
       }
     });
@@ -38,8 +38,8 @@ export function changes(args: CommandLine): ClientWork {
 }
 
 /** Parses `--since`: a cursor, a timestamp, or an age in milliseconds. */
-function sinceOf(args: CommandLine): string | Timestamp | number | undefined {
-  const text = textOf(args, "since");
+function parseSince(args: CommandLine): string | Timestamp | number | undefined {
+  const text = getStringOption(args, "since");
   if (text === undefined) return undefined;
   if (/^\d{15,19}$/.test(text)) return BigInt(text) as Timestamp;
   const ms = parseDuration(text);

@@ -5,24 +5,24 @@ import type { RegionId } from "../../mod.ts";
 import { intersect, toRange } from "../../src/bytes/key_range.ts";
 import type { Pd, PdHotRegion, PdRegion } from "../../src/pd/mod.ts";
 import { logicalOf, physicalMsOf } from "../../src/types.ts";
-import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
+import { type CommandLine, getNumberOption, parseRange } from "../args/options.ts";
 import { formatBytes } from "../formats/encoding.ts";
-import { json, type Print, table } from "../terminal/output.ts";
+import { formatJson, formatTable, type Print } from "../terminal/output.ts";
 
 const REGION_LIMIT = 100;
 
 export async function regions(pd: Pd, args: CommandLine, print: Print): Promise<void> {
   if (args.values.top === true) return await hotRegions(pd, args, print);
-  const limit = numberOf(args, "limit") ?? REGION_LIMIT;
+  const limit = getNumberOption(args, "limit") ?? REGION_LIMIT;
   const results = [];
-  for await (const region of pd.regions(rangeOf(args) ?? {})) {
+  for await (const region of pd.regions(parseRange(args) ?? {})) {
     results.push(region);
     if (results.length >= limit) break;
   }
   if (args.isJson) {
     for (const region of results) {
       await print(
-        json({
+        formatJson({
           ...region,
           start: formatBytes(region.start, args.keyEncoding),
           end: formatBytes(region.end, args.keyEncoding),
@@ -39,14 +39,16 @@ export async function regions(pd: Pd, args: CommandLine, print: Print): Promise<
     region.leader === undefined ? "none" : `store ${region.leader.storeId}`,
     region.peers.map((peer) => `${peer.storeId}${peer.role === "voter" ? "" : `(${peer.role})`}`).join(" "),
   ]);
-  await print(table(["region", "start", "end", "epoch", "leader", "stores"], rows));
+  await print(formatTable(["region", "start", "end", "epoch", "leader", "stores"], rows));
   if (results.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
 }
 
 export async function stores(pd: Pd, args: CommandLine, print: Print): Promise<void> {
   const results = await pd.stores();
   if (args.isJson) {
-    for (const store of results) await print(json({ ...store, labels: Object.fromEntries(store.labels) }));
+    for (const store of results) {
+      await print(formatJson({ ...store, labels: Object.fromEntries(store.labels) }));
+    }
     return;
   }
   const rows = results.map((store) => [
@@ -56,7 +58,7 @@ export async function stores(pd: Pd, args: CommandLine, print: Print): Promise<v
     store.version,
     [...store.labels].map(([name, value]) => `${name}=${value}`).join(" "),
   ]);
-  await print(table(["store", "address", "state", "version", "labels"], rows));
+  await print(formatTable(["store", "address", "state", "version", "labels"], rows));
 }
 
 export async function tso(pd: Pd, args: CommandLine, print: Print): Promise<void> {
@@ -66,7 +68,7 @@ export async function tso(pd: Pd, args: CommandLine, print: Print): Promise<void
   const physicalMs = physicalMsOf(timestamp);
   const time = new Date(physicalMs).toISOString();
   const logical = logicalOf(timestamp);
-  if (args.isJson) await print(json({ timestamp, physicalMs, logical, time, roundTripMs: ms }));
+  if (args.isJson) await print(formatJson({ timestamp, physicalMs, logical, time, roundTripMs: ms }));
   else await print(`${timestamp}  (${time}, logical ${logical}, ${ms.toFixed(1)} ms)`);
 }
 
@@ -75,8 +77,8 @@ const HOT_REGION_LIMIT = 20;
 
 /** `tikv regions --top`: prints the hot regions, sorted by bytes per second. */
 export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promise<void> {
-  const limit = numberOf(args, "limit") ?? HOT_REGION_LIMIT;
-  const range = toRange(rangeOf(args) ?? {});
+  const limit = getNumberOption(args, "limit") ?? HOT_REGION_LIMIT;
+  const range = toRange(parseRange(args) ?? {});
   const results: { readonly region: PdRegion; readonly traffic: Traffic }[] = [];
   for (const traffic of mergeTraffic(await pd.hotRegions("read"), await pd.hotRegions("write"))) {
     if (results.length >= limit) break;
@@ -87,7 +89,7 @@ export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promi
   if (args.isJson) {
     for (const { region: { start, end }, traffic } of results) {
       await print(
-        json({
+        formatJson({
           ...traffic,
           start: formatBytes(start, args.keyEncoding),
           end: formatBytes(end, args.keyEncoding),
@@ -104,11 +106,11 @@ export async function hotRegions(pd: Pd, args: CommandLine, print: Print): Promi
     formatBytes(start, args.keyEncoding),
     end.length === 0 ? "(end)" : formatBytes(end, args.keyEncoding),
     `store ${traffic.storeId}`,
-    `${kilobytes(traffic.readBytesPerSecond)} kB/s`,
-    `${kilobytes(traffic.writtenBytesPerSecond)} kB/s`,
+    `${formatKilobytes(traffic.readBytesPerSecond)} kB/s`,
+    `${formatKilobytes(traffic.writtenBytesPerSecond)} kB/s`,
     `${Math.round(traffic.queriesPerSecond)}/s`,
   ]);
-  await print(table(["region", "start", "end", "leader", "read", "written", "queries"], rows));
+  await print(formatTable(["region", "start", "end", "leader", "read", "written", "queries"], rows));
 }
 
 interface Traffic {
@@ -119,9 +121,12 @@ interface Traffic {
   readonly queriesPerSecond: number;
 }
 
-function mergeTraffic(read: readonly PdHotRegion[], written: readonly PdHotRegion[]): Traffic[] {
+function mergeTraffic(
+  readHotRegions: readonly PdHotRegion[],
+  writeHotRegions: readonly PdHotRegion[],
+): Traffic[] {
   const trafficByRegion = new Map<bigint, Traffic>();
-  for (const [kind, regions] of [["read", read], ["written", written]] as const) {
+  for (const [kind, regions] of [["read", readHotRegions], ["written", writeHotRegions]] as const) {
     for (const { regionId, storeId, bytesPerSecond, queriesPerSecond } of regions) {
       const previous = trafficByRegion.get(regionId);
       trafficByRegion.set(regionId, {
@@ -133,13 +138,13 @@ function mergeTraffic(read: readonly PdHotRegion[], written: readonly PdHotRegio
       });
     }
   }
-  const bytesOf = ({ readBytesPerSecond, writtenBytesPerSecond }: Traffic): number =>
+  const totalByteRate = ({ readBytesPerSecond, writtenBytesPerSecond }: Traffic): number =>
     readBytesPerSecond + writtenBytesPerSecond;
   return [...trafficByRegion.values()].sort((a, b) =>
-    bytesOf(b) - bytesOf(a) || b.queriesPerSecond - a.queriesPerSecond
+    totalByteRate(b) - totalByteRate(a) || b.queriesPerSecond - a.queriesPerSecond
   );
 }
 
-function kilobytes(bytes: number): string {
+function formatKilobytes(bytes: number): string {
   return (bytes / 1e3).toFixed(1);
 }

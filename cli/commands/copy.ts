@@ -18,33 +18,36 @@ import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { splitTikvUrl } from "../../src/client/url.ts";
 import { NULL_KEYSPACE_ID } from "../../src/codec/keyspace.ts";
 import { UsageError } from "../args/arguments.ts";
-import { durationOf, formatDuration, formatTime } from "../args/duration.ts";
-import { type CommandLine, connectOptionsOf, rangeOf, textOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
+import { formatDuration, formatTime, getDurationOption } from "../args/duration.ts";
+import { type CommandLine, getStringOption, loadConnectOptions, parseRange } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
 import { assertTransactionalRange, checkDataMode } from "../client/data_mode.ts";
 import { formatBytes } from "../formats/encoding.ts";
 import { addToChecksum } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { json, type Print } from "../terminal/output.ts";
+import { formatJson, type Print } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
 import { compareEntries, formatDifferences, type SortedPages } from "../transfer/compare.ts";
 import { readIfExists, replaceFile, spillDirectory } from "../transfer/files.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
-import { chunksOf, commitWrites } from "../transfer/txn_write.ts";
+import { commitWrites, splitIntoChunks } from "../transfer/txn_write.ts";
 
 /** Copies a snapshot, catches up, compares both sides, then follows the source unless `--once`. */
-export function copy(args: CommandLine): ClientWork {
-  const to = textOf(args, "to");
-  if (to === undefined) {
+export function copy(args: CommandLine): ClientCommand {
+  const targetAddress = getStringOption(args, "to");
+  if (targetAddress === undefined) {
     throw new UsageError("copy needs --to HOST:PORT, the PD address of the target");
   }
-  const keepMs = durationOf(args, "keep") ?? DEFAULT_BARRIER_TTL_MS;
-  if (keepMs > MAX_BARRIER_TTL_MS) throw new UsageError("--keep is limited to 24d");
+  const barrierTtlMs = getDurationOption(args, "keep") ?? DEFAULT_BARRIER_TTL_MS;
+  if (barrierTtlMs > MAX_BARRIER_TTL_MS) throw new UsageError("--keep is limited to 24d");
   return async (source, print) => {
-    const target = await connect(to, { ...await targetOptionsOf(args, to), dataMode: "txn" });
+    const target = await connect(targetAddress, {
+      ...await loadTargetOptions(args, targetAddress),
+      dataMode: "txn",
+    });
     try {
-      const range = toRange(rangeOf(args) ?? {});
+      const range = toRange(parseRange(args) ?? {});
       const bounds = [range.start, range.end].map((key) => formatBytes(key, "escaped")).join('" to "');
       const [sourceLabel, targetLabel] = [clusterLabelOf(source), clusterLabelOf(target)];
       if (sourceLabel === targetLabel) {
@@ -54,7 +57,7 @@ export function copy(args: CommandLine): ClientWork {
         );
       }
       const what = `"${bounds}" from cluster ${sourceLabel} to ${targetLabel}`;
-      return await new CopyJob({ args, source, target, range, what, keepMs, print }).run();
+      return await new CopyJob({ args, source, target, range, what, barrierTtlMs, print }).run();
     } finally {
       await target.close();
     }
@@ -68,15 +71,18 @@ function clusterLabelOf({ clusterId, pd }: Client): string {
 }
 
 /** The source's connect options, except that a keyspace in the target URL takes precedence. */
-async function targetOptionsOf(args: CommandLine, to: string): Promise<Parameters<typeof connect>[1]> {
-  const { keyspace, ...options } = await connectOptionsOf(args);
-  return splitTikvUrl(to).keyspace !== undefined ? options : { ...options, keyspace };
+async function loadTargetOptions(
+  args: CommandLine,
+  targetAddress: string,
+): Promise<Parameters<typeof connect>[1]> {
+  const { keyspace, ...options } = await loadConnectOptions(args);
+  return splitTikvUrl(targetAddress).keyspace !== undefined ? options : { ...options, keyspace };
 }
 
 /** The command line with `--pd` set to the target. */
-async function targetArgsOf(args: CommandLine): Promise<CommandLine> {
-  const pd = textOf(args, "to") ?? "";
-  const { keyspace } = await connectOptionsOf(args);
+async function createTargetArgs(args: CommandLine): Promise<CommandLine> {
+  const pd = getStringOption(args, "to") ?? "";
+  const { keyspace } = await loadConnectOptions(args);
   return { ...args, values: { ...args.values, pd, ...keyspace === undefined ? {} : { keyspace } } };
 }
 
@@ -86,7 +92,7 @@ interface CopyOptions {
   readonly target: Client;
   readonly range: KeyRange;
   readonly what: string;
-  readonly keepMs: number;
+  readonly barrierTtlMs: number;
   readonly print: Print;
 }
 
@@ -100,7 +106,7 @@ class CopyJob {
 
   constructor(options: CopyOptions) {
     this.#options = options;
-    this.#path = textOf(options.args, "state");
+    this.#path = getStringOption(options.args, "state");
   }
 
   async run(): Promise<number> {
@@ -108,20 +114,20 @@ class CopyJob {
     this.#state = this.#path === undefined ? undefined : await readCopyState(this.#path, what);
     if (this.#path !== undefined) await assertWritable(this.#path);
     try {
-      const code = await withShutdown((signal) => this.#run(signal));
-      if (this.#path === undefined) return code;
-      if (code === EXIT_DIFFERENT) {
+      const exitCode = await withShutdown((signal) => this.#run(signal));
+      if (this.#path === undefined) return exitCode;
+      if (exitCode === EXIT_DIFFERENT) {
         console.error(
           `(resuming does not repair the target: correct those keys, or remove "${this.#path}" and start over ` +
             "with --replace)",
         );
       }
-      console.error(`(${await this.#pause()})`);
-      return code;
+      console.error(`(${await this.#suspend()})`);
+      return exitCode;
     } catch (error) {
       const hint = this.#isPastSafePoint(error)
         ? `GC has passed the checkpoint: remove "${this.#path}" and start over with --replace`
-        : await this.#pause();
+        : await this.#suspend();
       if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${hint}`, error.exitCode);
       console.error(`tikv: the copy failed: ${hint}`);
       throw error;
@@ -136,38 +142,38 @@ class CopyJob {
   }
 
   /** Saves the checkpoint and leaves the GC barrier for the next run. Returns a resume hint. */
-  async #pause(): Promise<string> {
-    const { keepMs } = this.#options;
+  async #suspend(): Promise<string> {
+    const { barrierTtlMs } = this.#options;
     if (this.#path === undefined || this.#state === undefined) {
       return "there is no checkpoint to resume from (see --state)";
     }
     await this.#save(true);
     const resumeHint = "rerun the command to resume before GC passes its checkpoint";
     // Closing the client releases the barrier.
-    if (keepMs < MIN_BARRIER_TTL_MS || this.#gcBarrier === undefined) return resumeHint;
+    if (barrierTtlMs < MIN_BARRIER_TTL_MS || this.#gcBarrier === undefined) return resumeHint;
     return await this.#gcBarrier.detach().then(
       () =>
         `rerun the command to resume within ${
-          formatDuration(keepMs)
+          formatDuration(barrierTtlMs)
         }; GC is held back until then, or until a run with --keep 0s`,
       () => `${resumeHint}: the GC barrier could not be renewed`,
     );
   }
 
-  async #run(interrupt: AbortSignal): Promise<number> {
-    const { source, what, range, keepMs, args } = this.#options;
+  async #run(shutdownSignal: AbortSignal): Promise<number> {
+    const { source, what, range, barrierTtlMs, args } = this.#options;
     if (this.#state === undefined) await assertTransactionalRange(source, args, range);
     await checkDataMode(args, { action: "subscribe", range });
-    await checkDataMode(await targetArgsOf(args), { action: "txn-write", range });
+    await checkDataMode(await createTargetArgs(args), { action: "txn-write", range });
     if (this.#state === undefined) {
-      await this.#assertFeedSupported(interrupt);
-      await this.#prepareTarget(interrupt);
+      await this.#assertFeedSupported(shutdownSignal);
+      await this.#prepareTarget(shutdownSignal);
     }
     // The name is deterministic, so that a resumed copy reuses the barrier of the previous run, even after a
     // crash.
     const barrierOptions = this.#path === undefined ? {} : {
       name: `tikv-copy-${crc64(utf8Encode(what)).toString(16)}`,
-      ttlMs: keepMs < MIN_BARRIER_TTL_MS ? undefined : keepMs,
+      ttlMs: barrierTtlMs < MIN_BARRIER_TTL_MS ? undefined : barrierTtlMs,
     };
     this.#gcBarrier = await source.acquireGcBarrier({
       ...barrierOptions,
@@ -175,7 +181,7 @@ class CopyJob {
     });
     this.#state ??= { what, ts: this.#gcBarrier.ts, next: range.start, cursor: undefined, doneTs: undefined };
     await this.#save(true);
-    const signal = AbortSignal.any([interrupt, this.#gcBarrier.signal]);
+    const signal = AbortSignal.any([shutdownSignal, this.#gcBarrier.signal]);
     if (this.#state.next !== undefined) await this.#copySnapshot(signal);
     return await this.#replicate(signal);
   }
@@ -220,11 +226,11 @@ class CopyJob {
     let entries = 0;
     const remainingRange = { start: state.next ?? range.start, end: range.end };
     for await (const page of snapshot.scan(remainingRange, { signal }).pages()) {
-      for (const chunk of chunksOf(page, BATCH_BYTES)) {
+      for (const chunk of splitIntoChunks(page, BATCH_BYTES)) {
         await commitWrites(target, chunk);
         entries += chunk.length;
-        const last = chunk.at(-1);
-        if (last !== undefined) this.#state = { ...state, next: keyAfter(last.key) };
+        const lastEntry = chunk.at(-1);
+        if (lastEntry !== undefined) this.#state = { ...state, next: keyAfter(lastEntry.key) };
         await this.#save(false);
         this.#status.show(`copied: ${entries} entries`);
       }
@@ -243,8 +249,10 @@ class CopyJob {
     let pendingWrites = new KeyMap<Uint8Array | undefined>();
     let bytes = 0;
     let count = 0;
-    const since = state.cursor ?? state.ts;
-    for await (const event of source.changes(range, { since, signal, spillDirectory: spillDirectory() })) {
+    const startPosition = state.cursor ?? state.ts;
+    for await (
+      const event of source.changes(range, { since: startPosition, signal, spillDirectory: spillDirectory() })
+    ) {
       for (const { key, value } of event.changes) {
         // The target may have unrelated data outside the range, which the comparison does not cover.
         if (!contains(range, key)) continue;
@@ -284,7 +292,7 @@ class CopyJob {
     const isEqual = differences.size === 0;
     this.#status.end();
     if (args.isJson) {
-      await print(json({ isEqual, timestamp: ts, source: sourceTotals, target: targetTotals }));
+      await print(formatJson({ isEqual, timestamp: ts, source: sourceTotals, target: targetTotals }));
     } else if (isEqual) {
       await print(
         `equal at ${formatTime(ts)}: ${targetTotals.entries} entries, checksum ${targetTotals.checksum}`,

@@ -6,16 +6,16 @@ import { UsageError } from "../args/arguments.ts";
 import { MAX_DATE_MS } from "../args/duration.ts";
 import {
   type CommandLine,
-  connectOptionsOf,
+  getNumberOption,
+  getPdAddresses,
   isApiV1,
-  numberOf,
-  pdAddressesOf,
-  rangeOf,
+  loadConnectOptions,
+  parseRange,
 } from "../args/options.ts";
-import { areMvccKeys, otherModeHint } from "../client/data_mode.ts";
-import { rawOf, storeOf, supportsTtl, timestampOf } from "../client/data_store.ts";
-import { type DumpLine, dumpLine, type Encodings } from "../formats/export_format.ts";
-import { json, type Print } from "../terminal/output.ts";
+import { areMvccKeys, dataModeHint } from "../client/data_mode.ts";
+import { createDataStore, getRawClient, parseTsOption, supportsTtl } from "../client/data_store.ts";
+import { type DumpLine, type Encodings, toDumpLine } from "../formats/export_format.ts";
+import { formatJson, type Print } from "../terminal/output.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 
 /**
@@ -23,38 +23,38 @@ import { scanWithGcBarrier } from "../transfer/held_scan.ts";
  * because an empty dump could be mistaken for a valid backup.
  */
 export async function dump(client: Client, args: CommandLine, print: Print): Promise<0> {
-  const limit = numberOf(args, "limit");
-  const range = rangeOf(args) ?? {};
-  const store = storeOf(client, args);
+  const limit = getNumberOption(args, "limit");
+  const range = parseRange(args) ?? {};
+  const dataStore = createDataStore(client, args);
   const pages = args.values.txn === true
-    ? scanWithGcBarrier(client, range, { ts: timestampOf(args), limit })
-    : (await store.scan(range, { limit })).pages();
+    ? scanWithGcBarrier(client, range, { ts: parseTsOption(args), limit })
+    : (await dataStore.scan(range, { limit })).pages();
   let ttlClient: Client | undefined;
-  let isFirst = true;
+  let isFirstPage = true;
   try {
     for await (const page of pages) {
-      if (isFirst && areMvccKeys(page)) await rejectOtherMode(args, range);
-      if (isFirst) ttlClient = await ttlClientOf(client, args);
-      isFirst = false;
+      if (isFirstPage && areMvccKeys(page)) await rejectOtherMode(args, range);
+      if (isFirstPage) ttlClient = await connectTtlClient(client, args);
+      isFirstPage = false;
       const lines = ttlClient === undefined
-        ? page.map((entry) => dumpLine(entry, args))
-        : await linesWithTtl(rawOf(ttlClient, args), page, args);
-      if (lines.length > 0) await print(lines.map(json).join("\n"));
+        ? page.map((entry) => toDumpLine(entry, args))
+        : await linesWithTtl(getRawClient(ttlClient, args), page, args);
+      if (lines.length > 0) await print(lines.map(formatJson).join("\n"));
     }
   } finally {
     if (ttlClient !== client) await ttlClient?.close();
   }
-  if (isFirst) await rejectOtherMode(args, range);
+  if (isFirstPage) await rejectOtherMode(args, range);
   return 0;
 }
 
 /** Returns a client that can read TTLs; undefined with `--no-ttl` or without TTL support. */
-async function ttlClientOf(client: Client, args: CommandLine): Promise<Client | undefined> {
+async function connectTtlClient(client: Client, args: CommandLine): Promise<Client | undefined> {
   if (args.values["no-ttl"] === true) return undefined;
-  const options = await connectOptionsOf(args);
+  const options = await loadConnectOptions(args);
   if (!await supportsTtl(client, args)) return undefined;
   if (!isApiV1(options)) return client;
-  return await connect(pdAddressesOf(args), { ...options, apiVersion: "v1ttl", dataMode: "raw" });
+  return await connect(getPdAddresses(args), { ...options, apiVersion: "v1ttl", dataMode: "raw" });
 }
 
 /** RawScan returns no TTL, so this sends RawGetKeyTTL per key. Keys deleted since the scan are omitted. */
@@ -69,7 +69,7 @@ async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodin
         const ttlExpiresAt = ttl === Infinity
           ? undefined
           : new Date(Math.min(now + 1_000 * ttl, MAX_DATE_MS)).toISOString();
-        return [{ ...dumpLine(entry, encodings), ttlExpiresAt }];
+        return [{ ...toDumpLine(entry, encodings), ttlExpiresAt }];
       }),
     );
     lines.push(...batchLines.flat());
@@ -78,8 +78,8 @@ async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodin
 }
 
 async function rejectOtherMode(args: CommandLine, range: RangeInput): Promise<void> {
-  const advice = await otherModeHint(args, range);
-  if (advice !== undefined) throw new UsageError(`nothing is dumped, but ${advice}`);
+  const hint = await dataModeHint(args, range);
+  if (hint !== undefined) throw new UsageError(`nothing is dumped, but ${hint}`);
 }
 
 const TTL_READ_CONCURRENCY = 512;

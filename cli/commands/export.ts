@@ -11,59 +11,64 @@ import { hex } from "../../src/bytes/hex.ts";
 import { type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
 import { formatTime } from "../args/duration.ts";
-import { type CommandLine, rangeOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
+import { type CommandLine, parseRange } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
 import { hasRawData } from "../client/data_mode.ts";
-import { timestampOf } from "../client/data_store.ts";
-import { entryWriter, exportFormatOf, exportPathOf, headerOf } from "../formats/export_format.ts";
+import { parseTsOption } from "../client/data_store.ts";
+import {
+  createPageEncoder,
+  encodeFileHeader,
+  getExportFormat,
+  getExportPath,
+} from "../formats/export_format.ts";
 import {
   addToChecksum,
   type ClusterScope,
   type ExportManifest,
   formatScope,
+  getClusterScope,
   manifestPathOf,
   readExportManifest,
-  scopeOf,
   writeExportManifest,
 } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { json, type Print } from "../terminal/output.ts";
-import { megabytes, StatusLine } from "../terminal/progress.ts";
+import { formatJson, type Print } from "../terminal/output.ts";
+import { formatMegabytes, StatusLine } from "../terminal/progress.ts";
 import { writeAt } from "../transfer/files.ts";
 
 /** The TTL of the GC barrier that an interrupted export leaves for `--resume`. */
 const BARRIER_TTL_MS = 3_600_000;
 const GC_PASSED_MESSAGE = "GC has passed its timestamp: pass --replace to start over";
 
-export async function exportTo(args: CommandLine): Promise<ClientWork> {
-  const path = exportPathOf(args);
+export async function exportCommand(args: CommandLine): Promise<ClientCommand> {
+  const path = getExportPath(args);
   const isResumed = args.values.resume === true;
-  const info = await readExportManifest(path);
+  const manifest = await readExportManifest(path);
   if (isResumed) {
-    if (rangeOf(args) !== undefined || timestampOf(args) !== undefined || args.values.replace === true) {
+    if (parseRange(args) !== undefined || parseTsOption(args) !== undefined || args.values.replace === true) {
       throw new UsageError("--resume reuses the original settings: omit the range, --ts and --replace");
     }
-    if (info === undefined) {
+    if (manifest === undefined) {
       throw new InputError(
         `Cannot resume "${path}": there is no "${manifestPathOf(path)}", which holds the checkpoint`,
       );
     }
-    return (client, print) => resume(client, { args, path, info }, print);
+    return (client, print) => resume(client, { args, path, manifest }, print);
   }
-  const format = exportFormatOf(args, path);
-  const size = await sizeOf(path);
-  if (args.values.replace !== true && (size !== undefined || info !== undefined)) {
+  const format = getExportFormat(args, path);
+  const size = await readFileSize(path);
+  if (args.values.replace !== true && (size !== undefined || manifest !== undefined)) {
     throw new InputError(
-      info?.next === undefined
+      manifest?.resumeKey === undefined
         ? `"${path}" already exists: pass --replace to overwrite it`
         : `"${path}" is an interrupted export: pass --resume to continue, or --replace to start over`,
     );
   }
   return async (client, print) => {
-    const ts = timestampOf(args) ?? await client.pd.timestamp();
-    const range = toRange(rangeOf(args) ?? {});
-    const scope = await scopeOf(client, args);
+    const ts = parseTsOption(args) ?? await client.pd.timestamp();
+    const range = toRange(parseRange(args) ?? {});
+    const scope = await getClusterScope(client, args);
     const start: ExportManifest = {
       ...scope,
       format,
@@ -74,31 +79,31 @@ export async function exportTo(args: CommandLine): Promise<ClientWork> {
       entries: 0,
       checksum: 0n,
       fileBytes: 0,
-      next: range.start,
+      resumeKey: range.start,
     };
-    return await run(client, { args, path, info: start }, { print, previousManifest: info });
+    return await run(client, { args, path, manifest: start }, { print, previousManifest: manifest });
   };
 }
 
 async function resume(client: Client, job: ExportJob, print: Print): Promise<0> {
-  const { path, info } = job;
-  const { clusterId, keyspace } = await scopeOf(client, job.args);
-  if (clusterId !== info.clusterId || keyspace !== info.keyspace) {
+  const { path, manifest } = job;
+  const { clusterId, keyspace } = await getClusterScope(client, job.args);
+  if (clusterId !== manifest.clusterId || keyspace !== manifest.keyspace) {
     throw new InputError(
-      `Cannot resume "${path}": it was exported from ${formatScope(info)}, and this is ${
+      `Cannot resume "${path}": it was exported from ${formatScope(manifest)}, and this is ${
         formatScope({ clusterId, keyspace })
       }`,
     );
   }
-  const size = await sizeOf(path) ?? 0;
-  if (size < info.fileBytes) {
+  const size = await readFileSize(path) ?? 0;
+  if (size < manifest.fileBytes) {
     throw new InputError(
-      `Cannot resume "${path}": it has ${size} bytes, expected ${info.fileBytes}: pass --replace to start over`,
+      `Cannot resume "${path}": it has ${size} bytes, expected ${manifest.fileBytes}: pass --replace to start over`,
     );
   }
-  if (info.next !== undefined) return await run(client, job, { print, previousManifest: info });
-  await verifiedHash(job);
-  await report(job, print);
+  if (manifest.resumeKey !== undefined) return await run(client, job, { print, previousManifest: manifest });
+  await verifyExportedPrefix(job);
+  await printSummary(job, print);
   return 0;
 }
 
@@ -110,8 +115,8 @@ async function run(
     readonly previousManifest: ExportManifest | undefined;
   },
 ): Promise<0> {
-  const { path, info: { ts, barrier, fileBytes } } = job;
-  const hash = await verifiedHash(job);
+  const { path, manifest: { ts, barrier, fileBytes } } = job;
+  const hash = await verifyExportedPrefix(job);
   const gcBarrier = await client.acquireGcBarrier({ ts, name: barrier, ttlMs: BARRIER_TTL_MS }).catch(
     (cause) => {
       if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
@@ -120,7 +125,7 @@ async function run(
   );
   let file: ExportFile;
   try {
-    if (previousManifest?.next !== undefined) {
+    if (previousManifest?.resumeKey !== undefined) {
       // Older releases left a second barrier for an interrupted export.
       for (const name of [previousManifest.barrier, `${previousManifest.barrier}-waits`]) {
         if (name !== barrier) await client.pd.safePoints.deleteBarrier(name);
@@ -132,57 +137,61 @@ async function run(
     throw error;
   }
   try {
-    await withShutdown(async (interrupt) => {
-      const signal = AbortSignal.any([interrupt, gcBarrier.signal]);
+    await withShutdown(async (shutdownSignal) => {
+      const signal = AbortSignal.any([shutdownSignal, gcBarrier.signal]);
       await writeExport(client, file, signal);
     });
   } catch (error) {
-    const state = await pause(gcBarrier, file, path);
-    if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${state}`, error.exitCode);
-    console.error(`tikv: the export failed: ${state}`);
+    const resumeHint = await suspend(gcBarrier, file, path);
+    if (error instanceof InterruptedError) {
+      throw new InterruptedError(`stopped: ${resumeHint}`, error.exitCode);
+    }
+    console.error(`tikv: the export failed: ${resumeHint}`);
     throw error;
   } finally {
     await file.close();
   }
   // The export is complete even if releasing the barrier fails.
   await gcBarrier[Symbol.asyncDispose]();
-  await report({ ...job, info: file.info }, print);
+  await printSummary({ ...job, manifest: file.manifest }, print);
   // Only a hint: the export is complete even if this check fails.
-  if (file.info.entries === 0 && await hasRawData(job.args, file.info.range).catch(() => false)) {
+  if (file.manifest.entries === 0 && await hasRawData(job.args, file.manifest.range).catch(() => false)) {
     console.error("(the range has raw data, which is not exported: use dump)");
   }
   return 0;
 }
 
 /** Saves a checkpoint if possible and leaves the GC barrier in place. Returns a resume hint. */
-async function pause(gcBarrier: GcBarrierHandle, file: ExportFile, path: string): Promise<string> {
+async function suspend(gcBarrier: GcBarrierHandle, file: ExportFile, path: string): Promise<string> {
   // If saving fails, as on a full disk, the next run resumes from the previous checkpoint.
-  const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
+  const isSaved = file.manifest.entries > 0 && await file.save().then(() => true, () => false);
   if (!isSaved && !file.hasCheckpoint) {
     await rm(path, { force: true });
     return "nothing is exported";
   }
   const { entries } = file.checkpoint;
-  const state = `${entries} entries are in "${path}"`;
+  const resumeHint = `${entries} entries are in "${path}"`;
   try {
     await gcBarrier.detach();
-    return `${state}; rerun with --resume within the next hour`;
+    return `${resumeHint}; rerun with --resume within the next hour`;
   } catch (cause) {
-    if (cause instanceof SnapshotTooOldError) return `${state}, but ${GC_PASSED_MESSAGE}`;
-    return `${state}; rerun with --resume soon: the GC barrier could not be renewed`;
+    if (cause instanceof SnapshotTooOldError) return `${resumeHint}, but ${GC_PASSED_MESSAGE}`;
+    return `${resumeHint}; rerun with --resume soon: the GC barrier could not be renewed`;
   }
 }
 
 /** Scans the rest of the snapshot into the file. Can be called again to resume after a failure. */
 export async function writeExport(client: Client, file: ExportFile, signal: AbortSignal): Promise<void> {
-  const { ts, range, next } = file.info;
+  const { ts, range, resumeKey } = file.manifest;
   const snapshot = await client.snapshot({ ts, cacheBytes: 0 });
   const status = new StatusLine();
   try {
-    const remainingRange = { start: next ?? range.start, end: range.end };
+    const remainingRange = { start: resumeKey ?? range.start, end: range.end };
     for await (const page of snapshot.scan(remainingRange, { signal }).pages()) {
       await file.add(page);
-      status.show(() => `exported: ${file.info.entries} entries, ${megabytes(file.info.fileBytes)}`);
+      status.show(() =>
+        `exported: ${file.manifest.entries} entries, ${formatMegabytes(file.manifest.fileBytes)}`
+      );
       signal.throwIfAborted();
     }
     await file.finish();
@@ -191,11 +200,11 @@ export async function writeExport(client: Client, file: ExportFile, signal: Abor
   }
 }
 
-async function report({ args, path, info }: ExportJob, print: Print): Promise<void> {
-  const { entries, checksum, ts, fileBytes } = info;
+async function printSummary({ args, path, manifest }: ExportJob, print: Print): Promise<void> {
+  const { entries, checksum, ts, fileBytes } = manifest;
   await print(
     args.isJson
-      ? json({ entries, checksum, timestamp: ts, fileBytes })
+      ? formatJson({ entries, checksum, timestamp: ts, fileBytes })
       : `${entries} entries of ${formatTime(ts)} exported to "${path}", checksum ${checksum}`,
   );
 }
@@ -206,7 +215,7 @@ function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: 
   return `tikv-export-${hash.digest("hex").slice(0, 16)}`;
 }
 
-async function sizeOf(path: string): Promise<number | undefined> {
+async function readFileSize(path: string): Promise<number | undefined> {
   try {
     const stats = await stat(path);
     if (!stats.isFile()) throw new UsageError(`cannot export to "${path}": not a regular file`);
@@ -224,11 +233,11 @@ const CHECKPOINT_INTERVAL_MS = 10_000;
 export interface ExportJob {
   readonly args: CommandLine;
   readonly path: string;
-  readonly info: ExportManifest;
+  readonly manifest: ExportManifest;
 }
 
 /** Hashes the exported part of the file. Throws if the hash differs from the checkpoint's. */
-async function verifiedHash({ path, info: { fileBytes, sha256 } }: ExportJob): Promise<Hash> {
+async function verifyExportedPrefix({ path, manifest: { fileBytes, sha256 } }: ExportJob): Promise<Hash> {
   const hash = createHash("sha256");
   if (fileBytes === 0) return hash;
   for await (const chunk of createReadStream(path, { end: fileBytes - 1 })) hash.update(chunk);
@@ -242,66 +251,66 @@ async function verifiedHash({ path, info: { fileBytes, sha256 } }: ExportJob): P
 export class ExportFile {
   readonly #path: string;
   readonly #handle: FileHandle;
-  readonly #encode: ReturnType<typeof entryWriter>;
+  readonly #encode: ReturnType<typeof createPageEncoder>;
   readonly #hash: Hash;
   #savedAt = performance.now();
   checkpoint: ExportManifest;
-  info: ExportManifest;
+  manifest: ExportManifest;
   hasCheckpoint: boolean;
 
   private constructor(job: ExportJob, handle: FileHandle, hash: Hash) {
     this.#path = job.path;
     this.#hash = hash;
     this.#handle = handle;
-    this.info = job.info;
-    this.#encode = entryWriter(job.info.format, job.args);
-    this.checkpoint = job.info;
-    this.hasCheckpoint = job.info.fileBytes > 0;
+    this.manifest = job.manifest;
+    this.#encode = createPageEncoder(job.manifest.format, job.args);
+    this.checkpoint = job.manifest;
+    this.hasCheckpoint = job.manifest.fileBytes > 0;
   }
 
   static async open(job: ExportJob, hash: Hash): Promise<ExportFile> {
-    const { path, info } = job;
-    const isNew = info.fileBytes === 0;
+    const { path, manifest } = job;
+    const isNew = manifest.fileBytes === 0;
     // Remove the manifest of an earlier export.
     if (isNew) await rm(manifestPathOf(path), { force: true });
     const file = new ExportFile(job, await open(path, isNew ? "w" : "r+"), hash);
     // Discard bytes written after the last checkpoint.
-    if (!isNew) await file.#handle.truncate(info.fileBytes);
+    if (!isNew) await file.#handle.truncate(manifest.fileBytes);
     return file;
   }
 
   async add(entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[]): Promise<void> {
-    const last = entries.at(-1);
-    if (last === undefined) return;
+    const lastEntry = entries.at(-1);
+    if (lastEntry === undefined) return;
     await this.#writeHeader();
-    const { fileBytes, checksum, entries: count } = this.info;
+    const { fileBytes, checksum, entries: count } = this.manifest;
     const bytes = this.#encode(entries);
     await this.#write(bytes);
-    this.info = {
-      ...this.info,
+    this.manifest = {
+      ...this.manifest,
       fileBytes: fileBytes + bytes.length,
       checksum: addToChecksum(checksum, entries),
       entries: count + entries.length,
-      next: keyAfter(last.key),
+      resumeKey: keyAfter(lastEntry.key),
     };
-    const isDue = this.info.fileBytes - this.checkpoint.fileBytes >= CHECKPOINT_BYTES ||
+    const needsCheckpoint = this.manifest.fileBytes - this.checkpoint.fileBytes >= CHECKPOINT_BYTES ||
       performance.now() - this.#savedAt >= CHECKPOINT_INTERVAL_MS;
-    if (isDue) await this.save();
+    if (needsCheckpoint) await this.save();
   }
 
   async finish(): Promise<void> {
     await this.#writeHeader();
-    this.info = { ...this.info, next: undefined };
+    this.manifest = { ...this.manifest, resumeKey: undefined };
     await this.save();
   }
 
   /** Saves a checkpoint, discarding any partially written page. */
   async save(): Promise<void> {
-    await this.#handle.truncate(this.info.fileBytes);
+    await this.#handle.truncate(this.manifest.fileBytes);
     await this.#handle.datasync();
-    this.info = { ...this.info, sha256: this.#hash.copy().digest("hex") };
-    await writeExportManifest(this.#path, this.info);
-    this.checkpoint = this.info;
+    this.manifest = { ...this.manifest, sha256: this.#hash.copy().digest("hex") };
+    await writeExportManifest(this.#path, this.manifest);
+    this.checkpoint = this.manifest;
     this.#savedAt = performance.now();
     this.hasCheckpoint = true;
   }
@@ -311,14 +320,14 @@ export class ExportFile {
   }
 
   async #writeHeader(): Promise<void> {
-    if (this.info.entries > 0 || this.info.fileBytes > 0) return;
-    const head = headerOf(this.info.format);
-    await this.#write(head);
-    this.info = { ...this.info, fileBytes: head.length };
+    if (this.manifest.entries > 0 || this.manifest.fileBytes > 0) return;
+    const header = encodeFileHeader(this.manifest.format);
+    await this.#write(header);
+    this.manifest = { ...this.manifest, fileBytes: header.length };
   }
 
   async #write(bytes: Uint8Array): Promise<void> {
-    await writeAt(this.#handle, bytes, this.info.fileBytes);
+    await writeAt(this.#handle, bytes, this.manifest.fileBytes);
     this.#hash.update(bytes);
   }
 }

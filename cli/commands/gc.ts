@@ -13,23 +13,25 @@ import { type GcSchedule, runGcSchedule } from "../../src/admin/gc/schedule.ts";
 import { systemEnvironment } from "../../src/async/time/clock.ts";
 import type { PdGcBarrier } from "../../src/pd/mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { durationOf, formatDuration, formatTime } from "../args/duration.ts";
-import { type CommandLine, numberOf, textOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
-import { timestampOf } from "../client/data_store.ts";
+import { formatDuration, formatTime, getDurationOption } from "../args/duration.ts";
+import { type CommandLine, getNumberOption, getStringOption } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
+import { parseTsOption } from "../client/data_store.ts";
 import type { OptionName } from "../commands.ts";
-import { formatInline, printable } from "../formats/encoding.ts";
+import { escapeUnprintable, formatInline } from "../formats/encoding.ts";
 import { withInterrupt, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
-import { json, type Print, table } from "../terminal/output.ts";
+import { formatJson, formatTable, type Print } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
 
 /** Shows the safe points and barriers; with `--keep` or `--ts`, runs GC. */
-export function gc(args: CommandLine): ClientWork {
-  const keepMs = durationOf(args, "keep");
-  const ts = timestampOf(args);
+export function gc(args: CommandLine): ClientCommand {
+  const keepMs = getDurationOption(args, "keep");
+  const ts = parseTsOption(args);
   if (keepMs !== undefined && ts !== undefined) throw new UsageError("--keep cannot be combined with --ts");
-  const schedule = textOf(args, "every") === undefined ? undefined : gcScheduleOf(args, "keep", "every");
+  const schedule = getStringOption(args, "every") === undefined
+    ? undefined
+    : parseGcSchedule(args, "keep", "every");
   if (schedule !== undefined) {
     return (client, print) =>
       withShutdown(async (signal) => {
@@ -46,19 +48,22 @@ export function gc(args: CommandLine): ClientWork {
 
 export type CliGcSchedule = Pick<GcSchedule, "keepMs" | "everyMs" | "waitMs">;
 
-export function gcScheduleOf(
+export function parseGcSchedule(
   args: CommandLine,
-  keepOption: OptionName,
+  retentionOption: OptionName,
   intervalOption: OptionName,
 ): CliGcSchedule {
-  const [keepMs, intervalMs = 600_000] = [durationOf(args, keepOption), durationOf(args, intervalOption)];
+  const [keepMs, intervalMs = 600_000] = [
+    getDurationOption(args, retentionOption),
+    getDurationOption(args, intervalOption),
+  ];
   if (keepMs === undefined) {
-    throw new UsageError(`--${intervalOption} needs --${keepOption}, the history to keep`);
+    throw new UsageError(`--${intervalOption} needs --${retentionOption}, the history to keep`);
   }
   if (intervalMs < 1_000 || intervalMs > 20 * 86_400_000) {
     throw new UsageError(`--${intervalOption} must be from 1s to 20d`);
   }
-  return { keepMs, everyMs: intervalMs, waitMs: numberOf(args, "wait-ms") };
+  return { keepMs, everyMs: intervalMs, waitMs: getNumberOption(args, "wait-ms") };
 }
 
 /** Runs GC periodically until the signal is aborted, and prints a line per run. */
@@ -75,7 +80,7 @@ export async function runScheduledGc(
       signal,
       delayMs: 0,
       environment: systemEnvironment,
-      onCollected: (result) => print(args.isJson ? json(result) : resultLines(result).join("; ")),
+      onCollected: (result) => print(args.isJson ? formatJson(result) : formatResult(result).join("; ")),
       warn: (message, cause) => warn(cause instanceof Error ? `${message}: ${cause.message}` : message),
     });
   } finally {
@@ -88,7 +93,7 @@ async function runGc(
   { args, target }: { readonly args: CommandLine; readonly target: Timestamp | GcRetention },
   print: Print,
 ): Promise<void> {
-  const waitMs = numberOf(args, "wait-ms");
+  const waitMs = getNumberOption(args, "wait-ms");
   const status = new StatusLine();
   const result = await withInterrupt(
     async (signal) => {
@@ -96,7 +101,7 @@ async function runGc(
         return await client.gc(target, {
           signal,
           ...(waitMs === undefined ? {} : { waitMs }),
-          onProgress: (progress) => status.show(progressText(progress)),
+          onProgress: (progress) => status.show(formatProgress(progress)),
         });
       } finally {
         status.end();
@@ -104,28 +109,28 @@ async function runGc(
     },
     "no data is removed until all locks are resolved; rerun the command to finish",
   );
-  for (const text of args.isJson ? [json(result)] : resultLines(result)) await print(text);
+  for (const text of args.isJson ? [formatJson(result)] : formatResult(result)) await print(text);
 }
 
-function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[] {
+function formatResult({ safePoint, locks, regions, blocker }: GcResult): string[] {
   return [
     `collected up to ${safePoint} (${formatTime(safePoint)})`,
     `${regions} regions searched, ${locks} locks of older transactions ended`,
-    ...blocker === undefined ? [] : [`it could not go further: ${printable(blocker)}`],
+    ...blocker === undefined ? [] : [`it could not go further: ${escapeUnprintable(blocker)}`],
   ];
 }
 
-function progressText({ step, regions, locks }: GcProgress): string {
+function formatProgress({ step, regions, locks }: GcProgress): string {
   if (step === "wait") return "waiting for clients to learn the safe point";
   return `resolving locks: ${regions} regions, ${locks} locks`;
 }
 
 async function printGcState(client: Client, args: CommandLine, print: Print): Promise<void> {
   const state = await client.pd.safePoints.state();
-  const globalBarriers = await globalBarriersOf(client);
-  if (args.isJson) return await print(json({ ...state, globalBarriers }));
+  const globalBarriers = await fetchGlobalBarriers(client);
+  if (args.isJson) return await print(formatJson({ ...state, globalBarriers }));
   const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
-  await print(table(["safe point", "timestamp", "time"], [
+  await print(formatTable(["safe point", "timestamp", "time"], [
     ["snapshots may begin from", txnSafePoint, formatTime(txnSafePoint)],
     ["old versions are removed up to", gcSafePoint, formatTime(gcSafePoint)],
   ]));
@@ -141,11 +146,11 @@ async function printGcState(client: Client, args: CommandLine, print: Print): Pr
     formatTime(ts),
     ttlMs === Infinity ? "until it is deleted" : ttlMs === 0 ? "expired" : formatDuration(ttlMs),
   ]);
-  await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);
+  await print(`\n${formatTable(["held back by", "timestamp", "time", "for"], rows)}`);
 }
 
 /** Returns the global GC barriers, which apply to all keyspaces, including expired ones. */
-export async function globalBarriersOf({ pd }: Pick<Client, "pd">): Promise<readonly PdGcBarrier[]> {
+export async function fetchGlobalBarriers({ pd }: Pick<Client, "pd">): Promise<readonly PdGcBarrier[]> {
   try {
     const { barriers, expiredBarriers = [] } = await pd.safePoints.states();
     return [...barriers, ...expiredBarriers];

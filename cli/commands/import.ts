@@ -6,36 +6,36 @@ import { createHash } from "node:crypto";
 import type { Client, RangeInput } from "../../mod.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { keyAfter } from "../../src/bytes/key_range.ts";
-import { type CommandLine, numberOf, pdAddressesOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
-import { limitsOf, sizeErrorOf } from "../client/limits.ts";
+import { type CommandLine, getNumberOption, getPdAddresses } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
+import { loadSizeLimits, sizeLimitError } from "../client/limits.ts";
 import { formatBytes } from "../formats/encoding.ts";
-import { entriesOf, exportPathOf } from "../formats/export_format.ts";
+import { getExportPath, readExportEntries } from "../formats/export_format.ts";
 import {
   addToChecksum,
   type ExportManifest,
   manifestPathOf,
   readExportManifest,
 } from "../formats/export_manifest.ts";
-import { InputError, type InputSource, sourceOf } from "../formats/input.ts";
+import { InputError, type InputSource, openSource } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { json } from "../terminal/output.ts";
+import { formatJson } from "../terminal/output.ts";
 import { Progress } from "../terminal/progress.ts";
 import { compareEntries, formatDifferences } from "../transfer/compare.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages } from "../transfer/txn_write.ts";
 
 /** Validates the file, and returns a function that runs the import. */
-export async function importFrom(args: CommandLine): Promise<ClientWork> {
-  const path = exportPathOf(args);
+export async function importCommand(args: CommandLine): Promise<ClientCommand> {
+  const path = getExportPath(args);
   // Fail on a missing PD address before reading a large file.
-  pdAddressesOf(args);
-  const source = await sourceOf(path);
-  const info = await readExportManifest(path);
+  getPdAddresses(args);
+  const source = await openSource(path);
+  const manifest = await readExportManifest(path);
   const reject = (reason: string): never => {
     throw new InputError(`Cannot import "${path}": ${reason}; nothing is written`);
   };
-  if (info === undefined) {
+  if (manifest === undefined) {
     return reject(
       `there is no "${manifestPathOf(path)}", the manifest that verifies it: copy it as well` +
         (/\.(?:csv|json|jsonl|ndjson)$/.test(path)
@@ -43,28 +43,28 @@ export async function importFrom(args: CommandLine): Promise<ClientWork> {
           : ""),
     );
   }
-  if (info.next !== undefined) {
+  if (manifest.resumeKey !== undefined) {
     return reject("the export is incomplete: finish it with tikv txn export --resume");
   }
-  if (source.bytes !== info.fileBytes) {
+  if (source.sizeBytes !== manifest.fileBytes) {
     return reject(
-      `it has ${source.bytes} bytes, expected ${info.fileBytes}: the file is truncated or modified`,
+      `it has ${source.sizeBytes} bytes, expected ${manifest.fileBytes}: the file is truncated or modified`,
     );
   }
-  const file: ImportFile = { args, path, source: withSha256Check(source, info), info };
+  const file: ImportFile = { args, path, source: withSha256Check(source, manifest), manifest };
   let range: RangeInput | undefined;
   try {
     range = await validateFile(file);
   } catch (error) {
     return error instanceof InputError ? reject(error.message) : Promise.reject(error);
   }
-  if (info.sha256 === undefined) {
+  if (manifest.sha256 === undefined) {
     console.error(`(older export without a SHA-256: its checksum does not detect every edit to "${path}")`);
   }
   return async (client, print) => {
     if (range !== undefined) await writeEntries(client, file, range);
-    if (args.isJson) await print(json({ entries: info.entries, checksum: info.checksum }));
-    else await print(`${info.entries} entries imported, and compared: checksum ${info.checksum}`);
+    if (args.isJson) await print(formatJson({ entries: manifest.entries, checksum: manifest.checksum }));
+    else await print(`${manifest.entries} entries imported, and compared: checksum ${manifest.checksum}`);
     return 0;
   };
 }
@@ -73,7 +73,7 @@ interface ImportFile {
   readonly args: CommandLine;
   readonly path: string;
   readonly source: InputSource;
-  readonly info: ExportManifest;
+  readonly manifest: ExportManifest;
 }
 
 /** Wraps a source so that each full read throws at EOF if the SHA-256 differs from the manifest's. */
@@ -95,19 +95,19 @@ function withSha256Check(source: InputSource, { sha256 }: ExportManifest): Input
 }
 
 /** Validates the whole file and returns the range of its keys; undefined if it is empty. */
-async function validateFile({ args, source, info }: ImportFile): Promise<RangeInput | undefined> {
-  const limits = await limitsOf(args);
+async function validateFile({ args, source, manifest }: ImportFile): Promise<RangeInput | undefined> {
+  const limits = await loadSizeLimits(args);
   const progress = new Progress("checked");
   let checksum = 0n;
   let entries = 0;
   let firstKey: Uint8Array | undefined;
   let lastKey: Uint8Array | undefined;
   try {
-    for await (const page of entriesOf(progress.track(source), info.format)) {
+    for await (const page of readExportEntries(progress.track(source), manifest.format)) {
       for (const { key, value } of page) {
-        const fault = sizeErrorOf([key, value], limits);
-        if (fault !== undefined) {
-          throw new InputError(`${fault}: ${formatBytes(key.subarray(0, 60), "typed")}`);
+        const validationError = sizeLimitError([key, value], limits);
+        if (validationError !== undefined) {
+          throw new InputError(`${validationError}: ${formatBytes(key.subarray(0, 60), "typed")}`);
         }
         if (lastKey !== undefined && compareBytes(lastKey, key) >= 0) {
           throw new InputError("its keys are out of order: it was changed since the export");
@@ -122,9 +122,9 @@ async function validateFile({ args, source, info }: ImportFile): Promise<RangeIn
   } finally {
     progress.end();
   }
-  if (entries !== info.entries || checksum !== info.checksum) {
+  if (entries !== manifest.entries || checksum !== manifest.checksum) {
     throw new InputError(
-      `it has ${entries} entries with the checksum ${checksum}, expected ${info.entries} with ${info.checksum}: ` +
+      `it has ${entries} entries with the checksum ${checksum}, expected ${manifest.entries} with ${manifest.checksum}: ` +
         "it was changed since the export",
     );
   }
@@ -134,29 +134,31 @@ async function validateFile({ args, source, info }: ImportFile): Promise<RangeIn
 }
 
 async function writeEntries(client: Client, file: ImportFile, range: RangeInput): Promise<void> {
-  const { args, path, source, info } = file;
-  const skipped = numberOf(args, "skip-rows") ?? 0;
+  const { args, path, source, manifest } = file;
+  const skippedRows = getNumberOption(args, "skip-rows") ?? 0;
   const isReplace = args.values.replace === true;
-  if (!isReplace && skipped === 0) await assertEmpty(client, args, range);
+  if (!isReplace && skippedRows === 0) await assertEmpty(client, args, range);
   const progress = new Progress("imported");
-  let writtenCount = skipped;
+  let writtenCount = skippedRows;
   try {
     await withShutdown(async (signal) => {
-      const pages = entriesOf(progress.track(source), info.format);
-      for await (const count of commitPages(client, pages, { skipped, signal })) {
+      const pages = readExportEntries(progress.track(source), manifest.format);
+      for await (const count of commitPages(client, pages, { skippedRows, signal })) {
         writtenCount += count;
         progress.add(count);
       }
     });
   } catch (error) {
-    const state = `${writtenCount} of ${info.entries} entries are written`;
+    const progressMessage = `${writtenCount} of ${manifest.entries} entries are written`;
     // `--skip-rows 0` requires an empty range, but this run may have written some entries, so suggest
     // `--replace`.
-    const advice = `resume with ${writtenCount === 0 ? "--replace" : `--skip-rows ${writtenCount}`}`;
+    const resumeHint = `resume with ${writtenCount === 0 ? "--replace" : `--skip-rows ${writtenCount}`}`;
     if (error instanceof InterruptedError) {
-      throw new InterruptedError(`stopped: ${state}; ${advice}`, error.exitCode);
+      throw new InterruptedError(`stopped: ${progressMessage}; ${resumeHint}`, error.exitCode);
     }
-    console.error(`tikv: the import of "${path}" failed: ${state}, and perhaps some more; ${advice}`);
+    console.error(
+      `tikv: the import of "${path}" failed: ${progressMessage}, and perhaps some more; ${resumeHint}`,
+    );
     throw error;
   } finally {
     progress.end();
@@ -180,19 +182,24 @@ async function assertEmpty(client: Client, args: CommandLine, range: RangeInput)
 /** Reads the range back and compares it with the file. */
 async function verifyImport(
   client: Client,
-  { args, source, info }: ImportFile,
+  { args, source, manifest }: ImportFile,
   range: RangeInput,
 ): Promise<void> {
-  const differences = await compareEntries(entriesOf(source, info.format), scanWithGcBarrier(client, range))
+  const differences = await compareEntries(
+    readExportEntries(source, manifest.format),
+    scanWithGcBarrier(client, range),
+  )
     .catch(
       (error) => {
-        console.error(`tikv: ${info.entries} entries are written, but could not be compared with the file`);
+        console.error(
+          `tikv: ${manifest.entries} entries are written, but could not be compared with the file`,
+        );
         throw error;
       },
     );
-  const extra = differences.get("extra");
-  if (extra !== undefined && args.values.replace === true) {
-    console.error(`(${extra.count} entries in the range are not in the file and were kept)`);
+  const extraEntries = differences.get("extra");
+  if (extraEntries !== undefined && args.values.replace === true) {
+    console.error(`(${extraEntries.count} entries in the range are not in the file and were kept)`);
     differences.delete("extra");
   }
   if (differences.size === 0) return;

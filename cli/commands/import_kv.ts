@@ -11,10 +11,10 @@ import type { KvData } from "../../src/kv/row.ts";
 import { KvStore } from "../../src/kv/store.ts";
 import { UsageError } from "../args/arguments.ts";
 import type { CommandLine } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
+import type { ClientCommand } from "../client/connect.ts";
 import { InputError } from "../formats/input.ts";
 
-export function importKv(args: CommandLine): ClientWork {
+export function importKv(args: CommandLine): ClientCommand {
   const [source = ""] = args.operands;
   const token = process.env["DENO_KV_ACCESS_TOKEN"];
   const isServer = /^https?:/.test(source);
@@ -44,8 +44,8 @@ export function importKv(args: CommandLine): ClientWork {
     };
     for await (
       const { key, value, expiresAtMs } of isServer
-        ? entriesOfServer(source, token ?? "")
-        : entriesOfFile(source)
+        ? fetchServerEntries(source, token ?? "")
+        : readSqliteEntries(source)
     ) {
       const size = key.length + value.data.length;
       if (batch.length === BATCH_ENTRIES || bytes + size > BATCH_BYTES) await write();
@@ -66,7 +66,7 @@ export interface SourceEntry {
 }
 
 /** Reads a Deno KV SQLite file in key order. */
-async function* entriesOfFile(path: string): AsyncGenerator<SourceEntry, void, undefined> {
+async function* readSqliteEntries(path: string): AsyncGenerator<SourceEntry, void, undefined> {
   const { DatabaseSync } = await import("node:sqlite").catch(() => {
     throw new InputError("this runtime cannot read SQLite files: use Deno, or Node 22.13 and later");
   });
@@ -90,7 +90,7 @@ async function* entriesOfFile(path: string): AsyncGenerator<SourceEntry, void, u
 }
 
 /** Reads all entries of a KV Connect server, page by page. The protocol does not return expiry times. */
-export async function* entriesOfServer(
+export async function* fetchServerEntries(
   url: string,
   token: string,
 ): AsyncGenerator<SourceEntry, void, undefined> {
@@ -108,11 +108,11 @@ export async function* entriesOfServer(
     "x-denokv-database-id": databaseId,
   };
   for (let start: Uint8Array = Uint8Array.of(0);;) {
-    const page = readPage(await post(read, pageRequest(start), headers));
+    const page = readPage(await post(read, encodePageRequest(start), headers));
     yield* page;
-    const last = page.at(-1);
-    if (last === undefined || page.length < PAGE_ENTRIES) return;
-    start = concatBytes(last.key, Uint8Array.of(0));
+    const lastEntry = page.at(-1);
+    if (lastEntry === undefined || page.length < PAGE_ENTRIES) return;
+    start = concatBytes(lastEntry.key, Uint8Array.of(0));
   }
 }
 
@@ -144,17 +144,17 @@ async function post(
   throw new InputError(`${url} returned ${response.status}: ${await response.text()}`);
 }
 
-function pageRequest(start: Uint8Array): Uint8Array {
-  const out = new ProtoWriter();
-  const range = out.tag(1, 2).fork();
-  out.tag(1, 2).bytes(start).tag(2, 2).bytes(Uint8Array.of(0xff)).tag(3, 0).varint(PAGE_ENTRIES);
-  return out.join(range).finish();
+function encodePageRequest(start: Uint8Array): Uint8Array {
+  const writer = new ProtoWriter();
+  const range = writer.tag(1, 2).fork();
+  writer.tag(1, 2).bytes(start).tag(2, 2).bytes(Uint8Array.of(0xff)).tag(3, 0).varint(PAGE_ENTRIES);
+  return writer.join(range).finish();
 }
 
 function readPage(message: Uint8Array): SourceEntry[] {
   const reader = new ProtoReader(message);
   const entries: SourceEntry[] = [];
-  eachField(reader, (field) => {
+  forEachField(reader, (field) => {
     if (field !== 1) return false;
     readNestedMessage(reader, (rangeField) => {
       if (rangeField !== 1) return false;
@@ -177,7 +177,7 @@ function readPage(message: Uint8Array): SourceEntry[] {
 }
 
 /** Calls `read` with each field number, and skips the field if it returns false. */
-function eachField(reader: ProtoReader, read: (field: number) => boolean): void {
+function forEachField(reader: ProtoReader, read: (field: number) => boolean): void {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (!read(tag >>> 3)) reader.skip(tag);
@@ -186,7 +186,7 @@ function eachField(reader: ProtoReader, read: (field: number) => boolean): void 
 
 function readNestedMessage(reader: ProtoReader, read: (field: number) => boolean): void {
   const outerLimit = reader.enter();
-  eachField(reader, read);
+  forEachField(reader, read);
   reader.leave(outerLimit);
 }
 

@@ -5,27 +5,31 @@ import { type LockInfo, Op } from "../../gen/kvrpcpb_pb.ts";
 import { type Client, keyAfter, physicalMsOf, type RangeInput, type Timestamp } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
 import { formatDuration, formatTime } from "../args/duration.ts";
-import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
+import { type CommandLine, getNumberOption, parseRange } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
 import { formatBytes, formatInline, parseBytes } from "../formats/encoding.ts";
-import { json, type Print, table } from "../terminal/output.ts";
+import { formatJson, formatTable, type Print } from "../terminal/output.ts";
 
 const LOCK_LIMIT = 100;
 /** The number of locks per `resolve()` call. */
 const RESOLVE_BATCH_SIZE = 1_024;
 
-export function locks(args: CommandLine): ClientWork {
-  if (args.command === "locks explain" && rangeOf(args) !== undefined) {
+export function locks(args: CommandLine): ClientCommand {
+  if (args.command === "locks explain" && parseRange(args) !== undefined) {
     throw new UsageError("locks explain takes KEYs, not a range");
   }
-  const work = args.command === "locks explain" ? explainAll : args.command === "locks list" ? list : resolve;
-  return (client, print) => work(client, args, print);
+  const subcommand = args.command === "locks explain"
+    ? explainAll
+    : args.command === "locks list"
+    ? list
+    : resolve;
+  return (client, print) => subcommand(client, args, print);
 }
 
 async function explainAll(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
-  let code: 0 | 1 = 0;
-  for (const key of args.operands) if (!await explain(client, { args, print }, key)) code = 1;
-  return code;
+  let exitCode: 0 | 1 = 0;
+  for (const key of args.operands) if (!await explain(client, { args, print }, key)) exitCode = 1;
+  return exitCode;
 }
 
 /** Scans locks, yielding each holder of a shared lock separately. */
@@ -43,18 +47,18 @@ async function* scanLocks(
 }
 
 async function list(client: Client, args: CommandLine, print: Print): Promise<0> {
-  const limit = numberOf(args, "limit") ?? LOCK_LIMIT;
+  const limit = getNumberOption(args, "limit") ?? LOCK_LIMIT;
   const currentTs = await client.pd.timestamp();
   const rows: string[][] = [];
-  for await (const lock of scanLocks(client, rangeOf(args) ?? {})) {
+  for await (const lock of scanLocks(client, parseRange(args) ?? {})) {
     if (rows.length >= limit) {
       console.error(`(stopped at ${limit} locks: see --limit)`);
       break;
     }
-    const kind = KINDS.get(lock.lockType)?.name ?? `type ${lock.lockType}`;
-    const ageMs = ageOf(lock, currentTs);
+    const kind = LOCK_KINDS.get(lock.lockType)?.name ?? `type ${lock.lockType}`;
+    const ageMs = lockAgeMs(lock, currentTs);
     if (args.isJson) {
-      await print(json({
+      await print(formatJson({
         key: formatBytes(lock.key, args.keyEncoding),
         kind,
         startTs: lock.lockVersion,
@@ -72,11 +76,11 @@ async function list(client: Client, args: CommandLine, print: Print): Promise<0>
   }
   if (args.isJson) return 0;
   if (rows.length === 0) console.error("(no locks)");
-  else await print(table(["key", "kind", "transaction", "age", "primary key"], rows));
+  else await print(formatTable(["key", "kind", "transaction", "age", "primary key"], rows));
   return 0;
 }
 
-function ageOf({ lockVersion }: LockInfo, currentTs: Timestamp): number {
+function lockAgeMs({ lockVersion }: LockInfo, currentTs: Timestamp): number {
   return Math.max(0, physicalMsOf(currentTs) - physicalMsOf(lockVersion as Timestamp));
 }
 
@@ -93,15 +97,15 @@ async function explain(
   let isLocked = false;
   for await (const lock of scanLocks(client, { start: key, end: keyAfter(key) })) {
     isLocked = true;
-    const kind = KINDS.get(lock.lockType);
-    const { state, description } = await stateOf(client, lock);
+    const kind = LOCK_KINDS.get(lock.lockType);
+    const { state, description } = await fetchTxnStatus(client, lock);
     const startTs = lock.lockVersion;
     const name = kind?.name ?? `type ${lock.lockType}`;
-    const ageMs = ageOf(lock, await client.pd.timestamp());
+    const ageMs = lockAgeMs(lock, await client.pd.timestamp());
     if (args.isJson) {
       const primary = formatBytes(lock.primaryLock, args.keyEncoding);
       await print(
-        json({ key: formatBytes(key, args.keyEncoding), kind: name, startTs, ageMs, primary, state }),
+        formatJson({ key: formatBytes(key, args.keyEncoding), kind: name, startTs, ageMs, primary, state }),
       );
       continue;
     }
@@ -114,12 +118,12 @@ async function explain(
     ].join("\n"));
   }
   if (isLocked) return true;
-  if (args.isJson) await print(json({ key: formatBytes(key, args.keyEncoding), state: "no lock" }));
+  if (args.isJson) await print(formatJson({ key: formatBytes(key, args.keyEncoding), state: "no lock" }));
   else console.error(`${formatInline(key, args.keyEncoding)}: no lock`);
   return false;
 }
 
-interface LockState {
+interface TxnStatus {
   readonly state: "lives" | "left behind" | "committed" | "rolled back";
   readonly description: string;
 }
@@ -128,7 +132,7 @@ interface LockState {
  * Derives the transaction status from the primary's lock and MVCC records. CheckTxnStatus is not used,
  * because it rolls back an expired transaction.
  */
-async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
+async function fetchTxnStatus(client: Client, lock: LockInfo): Promise<TxnStatus> {
   const primary = lock.primaryLock;
   const locks: LockInfo[] = [];
   for await (const holder of scanLocks(client, { start: primary, end: keyAfter(primary) })) {
@@ -167,7 +171,7 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
 
 /** Resolves the locks of finished and expired transactions, skipping those of live transactions. */
 async function resolve(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
-  const range = rangeOf(args) ?? {};
+  const range = parseRange(args) ?? {};
   // Ignore transactions that start after this command.
   const maxTs = await client.pd.timestamp();
   let lockCount = 0;
@@ -181,17 +185,19 @@ async function resolve(client: Client, args: CommandLine, print: Print): Promise
     if (batch.push(lock) >= RESOLVE_BATCH_SIZE) await flush();
   }
   if (batch.length > 0) await flush();
-  let left = 0;
-  if (lockCount > 0) { for await (const _ of scanLocks(client, range, maxTs)) left++; }
-  const resolved = Math.max(0, lockCount - left);
-  if (args.isJson) await print(json({ resolved, left }));
+  let remainingCount = 0;
+  if (lockCount > 0) { for await (const _ of scanLocks(client, range, maxTs)) remainingCount++; }
+  const resolved = Math.max(0, lockCount - remainingCount);
+  if (args.isJson) await print(formatJson({ resolved, left: remainingCount }));
   else {await print(
-      `${resolved} locks resolved${left === 0 ? "" : `, ${left} left: their transactions are still running`}`,
+      `${resolved} locks resolved${
+        remainingCount === 0 ? "" : `, ${remainingCount} left: their transactions are still running`
+      }`,
     );}
-  return left === 0 ? 0 : 1;
+  return remainingCount === 0 ? 0 : 1;
 }
 
-const KINDS: ReadonlyMap<Op, { readonly name: string; readonly description: string }> = new Map([
+const LOCK_KINDS: ReadonlyMap<Op, { readonly name: string; readonly description: string }> = new Map([
   [Op.Put, { name: "put", description: "a value is about to be written" }],
   [Op.Del, { name: "delete", description: "the key is about to be removed" }],
   [Op.Lock, { name: "lock", description: "blocks other writers until the commit" }],

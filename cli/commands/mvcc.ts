@@ -4,23 +4,30 @@ import type { Client } from "../../mod.ts";
 import { formatTime } from "../args/duration.ts";
 import type { CommandLine } from "../args/options.ts";
 import { formatBytes, formatInline, parseBytes } from "../formats/encoding.ts";
-import { json, type Print, table } from "../terminal/output.ts";
+import { formatJson, formatTable, type Print } from "../terminal/output.ts";
 
 /** `tikv mvcc`: prints the lock and the MVCC versions of each key, newest first. */
 export async function mvcc(client: Client, args: CommandLine, print: Print): Promise<0 | 1> {
-  let code: 0 | 1 = 0;
+  let exitCode: 0 | 1 = 0;
   for (const text of args.operands) {
     const key = parseBytes(text, args.keyEncoding);
     const { versions, lock } = await client.keyHistory(key);
-    if (versions.length === 0 && lock === undefined) code = 1;
+    if (versions.length === 0 && lock === undefined) exitCode = 1;
     if (args.isJson) {
-      const withText = <T extends { readonly value: Uint8Array | undefined }>(record: T): object => ({
+      const withFormattedValue = <T extends { readonly value: Uint8Array | undefined }>(
+        record: T,
+      ): object => ({
         ...record,
         value: record.value && formatInline(record.value, args.valueEncoding),
       });
-      const lockJson = lock && { ...withText(lock), primary: formatBytes(lock.primary, args.keyEncoding) };
+      const lockJson = lock &&
+        { ...withFormattedValue(lock), primary: formatBytes(lock.primary, args.keyEncoding) };
       await print(
-        json({ key: formatBytes(key, args.keyEncoding), versions: versions.map(withText), lock: lockJson }),
+        formatJson({
+          key: formatBytes(key, args.keyEncoding),
+          versions: versions.map(withFormattedValue),
+          lock: lockJson,
+        }),
       );
       continue;
     }
@@ -37,7 +44,7 @@ export async function mvcc(client: Client, args: CommandLine, print: Print): Pro
       rows.unshift(["(not committed)", `${lock.kind} (lock)`, lock.startTs, undefined, value]);
     }
     if (rows.length === 0) console.error("not found");
-    else await print(table(["since", "kind", "transaction", "commit", "value"], rows));
+    else await print(formatTable(["since", "kind", "transaction", "commit", "value"], rows));
   }
-  return code;
+  return exitCode;
 }

@@ -7,10 +7,10 @@ import {
   type PlaygroundOptions,
   type PlaygroundTls,
 } from "../../src/playground/mod.ts";
-import { suggestion, UsageError } from "../args/arguments.ts";
+import { didYouMean, UsageError } from "../args/arguments.ts";
 import { type CommandLine, readOptionFile } from "../args/options.ts";
 import type { OptionName } from "../commands.ts";
-import { stopSignal } from "../terminal/interrupt.ts";
+import { waitForStopSignal } from "../terminal/interrupt.ts";
 
 const DEFAULT_PD_PORT = 2379;
 
@@ -34,14 +34,14 @@ function integerOption(
   return value;
 }
 
-function clusterIdOf({ "cluster-id": text }: PlaygroundValues): bigint | undefined {
+function parseClusterId({ "cluster-id": text }: PlaygroundValues): bigint | undefined {
   if (text === undefined) return undefined;
   const id = /^\d+$/.test(text) ? BigInt(text) : 0n;
   if (id > 0n && id < 2n ** 64n) return id;
   throw new UsageError(`--cluster-id is "${text}", expected a whole number from 1 to 2^64 - 1`);
 }
 
-function oneOf<T extends string>(
+function enumOption<T extends string>(
   name: string,
   value: string | undefined,
   allowed: readonly T[],
@@ -50,11 +50,11 @@ function oneOf<T extends string>(
   const match = allowed.find((item) => item === value);
   if (match !== undefined) return match;
   throw new UsageError(
-    `--${name} is "${value}", expected ${allowed.join(", ")}${suggestion(value, allowed)}`,
+    `--${name} is "${value}", expected ${allowed.join(", ")}${didYouMean(value, allowed)}`,
   );
 }
 
-async function tlsOf(values: PlaygroundValues): Promise<PlaygroundTls | undefined> {
+async function loadTls(values: PlaygroundValues): Promise<PlaygroundTls | undefined> {
   const { "tls-cert": cert, "tls-key": key, "tls-ca": ca } = values;
   if (cert === undefined && key === undefined && ca === undefined) return undefined;
   if (cert === undefined || key === undefined) throw new UsageError("TLS needs --tls-cert and --tls-key");
@@ -65,26 +65,26 @@ async function tlsOf(values: PlaygroundValues): Promise<PlaygroundTls | undefine
   };
 }
 
-async function optionsOf(values: PlaygroundValues): Promise<PlaygroundOptions> {
+async function loadPlaygroundOptions(values: PlaygroundValues): Promise<PlaygroundOptions> {
   const members = integerOption(values, "pd-members");
   if (members !== undefined && members !== 1 && members !== 3) {
     throw new UsageError(`--pd-members is ${members}, expected 1 or 3`);
   }
   return {
     dataDir: values["data-dir"],
-    version: oneOf("server-version", values["server-version"], ["8.5", "latest"] as const),
+    version: enumOption("server-version", values["server-version"], ["8.5", "latest"] as const),
     stores: integerOption(values, "stores"),
     pdMembers: members,
     services: values.services === true ? {} : undefined,
-    apiVersion: oneOf<ApiVersion>(
+    apiVersion: enumOption<ApiVersion>(
       "api-version",
       values["api-version"]?.replace(/^[12]$/, "v$&"),
       ["v1", "v1ttl", "v2"],
     ),
-    dataMode: oneOf("mode", values.mode, ["raw", "txn"] as const),
+    dataMode: enumOption("mode", values.mode, ["raw", "txn"] as const),
     keyspaces: values.keyspace,
     splitKeys: values.split,
-    clusterId: clusterIdOf(values),
+    clusterId: parseClusterId(values),
     seed: integerOption(values, "seed"),
     crashAction: "restart",
     onCrash: ({ storeId, method, reason }) =>
@@ -94,7 +94,7 @@ async function optionsOf(values: PlaygroundValues): Promise<PlaygroundOptions> {
       storePort: integerOption(values, "store-port"),
       host: values.host,
       advertiseHost: values["advertise-host"],
-      tls: await tlsOf(values),
+      tls: await loadTls(values),
     },
   };
 }
@@ -102,8 +102,8 @@ async function optionsOf(values: PlaygroundValues): Promise<PlaygroundOptions> {
 function formatBanner(cluster: Playground, { dataDir, ports }: PlaygroundOptions): string {
   const isTls = ports?.tls !== undefined;
   const pd = cluster.pdAddresses;
-  const [first = ""] = pd;
-  const url = `${isTls ? "https" : "http"}://${first}`;
+  const [firstAddress = ""] = pd;
+  const url = `${isTls ? "https" : "http"}://${firstAddress}`;
   const version = { v1: "", v1ttl: 'apiVersion: "v1ttl"', v2: "apiVersion: 2" }[cluster.apiVersion];
   const connectOptions = [version, isTls ? "tls: { ca, cert, key }" : ""].filter((part) => part !== "");
   const lines = [
@@ -121,9 +121,9 @@ function formatBanner(cluster: Playground, { dataDir, ports }: PlaygroundOptions
       connectOptions.length === 0 ? "" : `, { ${connectOptions.join(", ")} }`
     });`,
     "Go:",
-    ...goLines(cluster, isTls).map((line) => `  ${line}`),
+    ...formatGoExample(cluster, isTls).map((line) => `  ${line}`),
     "Command line:",
-    `  npx @tikv/client ${commandOptions(cluster, isTls)} doctor`,
+    `  npx @tikv/client ${formatConnectFlags(cluster, isTls)} doctor`,
     "",
     dataDir === undefined
       ? "All data is gone when this process ends. Ctrl-C stops it."
@@ -133,7 +133,7 @@ function formatBanner(cluster: Playground, { dataDir, ports }: PlaygroundOptions
 }
 
 /** The options with which other `tikv` commands connect to the cluster. */
-function commandOptions({ pdAddresses, apiVersion }: Playground, isTls: boolean): string {
+function formatConnectFlags({ pdAddresses, apiVersion }: Playground, isTls: boolean): string {
   return [
     `--pd ${pdAddresses.join()}`,
     ...apiVersion === "v1" ? [] : [`--api-version ${apiVersion}`],
@@ -142,7 +142,7 @@ function commandOptions({ pdAddresses, apiVersion }: Playground, isTls: boolean)
 }
 
 /** Example client-go code for the cluster's data mode, or for both modes if it is not fixed yet. */
-function goLines(cluster: Playground, isTls: boolean): string[] {
+function formatGoExample(cluster: Playground, isTls: boolean): string[] {
   const isV2 = cluster.apiVersion === "v2";
   const { mode } = cluster.connectOptions();
   const pd = `[]string{${cluster.pdAddresses.map((item) => `"${item}"`).join(", ")}}`;
@@ -162,8 +162,8 @@ function goLines(cluster: Playground, isTls: boolean): string[] {
 
 /** Runs a cluster until SIGINT or SIGTERM, and returns the exit code. */
 export async function playground(args: CommandLine): Promise<number> {
-  const options = await optionsOf(args.values as PlaygroundValues);
-  const stopSignalPromise = stopSignal();
+  const options = await loadPlaygroundOptions(args.values as PlaygroundValues);
+  const stopSignalPromise = waitForStopSignal();
   const failure = Promise.withResolvers<undefined>();
   let cluster: Playground;
   try {

@@ -12,9 +12,15 @@ import { parseAddress } from "../../src/rpc/http2/address.ts";
 import { createTlsSource } from "../../src/rpc/http2/tls.ts";
 import { listenRelay } from "../../src/server/relay.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "../args/options.ts";
+import {
+  type CommandLine,
+  getNumberOption,
+  getPdAddresses,
+  getStringOption,
+  loadConnectOptions,
+} from "../args/options.ts";
 import type { OptionName } from "../commands.ts";
-import { stopSignal } from "../terminal/interrupt.ts";
+import { waitForStopSignal } from "../terminal/interrupt.ts";
 import { createWarningLog } from "../terminal/log.ts";
 import type { Print } from "../terminal/output.ts";
 
@@ -27,37 +33,43 @@ export async function relay(args: CommandLine, print: Print): Promise<number> {
       `relay needs TIKV_RELAY_TOKEN in its environment: ${RELAY_TOKEN_FORMAT}, such as from "openssl rand -hex 32"`,
     );
   }
-  const host = textOf(args, "host");
+  const host = getStringOption(args, "host");
   // An empty host would bind every interface.
   if (host?.trim() === "") throw new UsageError("--host is empty, expected an address to bind");
   const limits = {
-    port: integerOf(args, "port", { min: 0, max: 65_535 }) ?? 4513,
-    maxConnections: integerOf(args, "max-connections", { min: 1 }),
-    idleMs: integerOf(args, "idle-ms", { min: 1 }),
+    port: getIntegerOption(args, "port", { min: 0, max: 65_535 }) ?? 4513,
+    maxConnections: getIntegerOption(args, "max-connections", { min: 1 }),
+    idleMs: getIntegerOption(args, "idle-ms", { min: 1 }),
   };
-  const drainMs = integerOf(args, "drain-ms", { min: 0 }) ?? 10_000;
-  const { tls, addressMap, timeoutMs, connectTimeoutMs, observe } = await connectOptionsOf(args);
-  const { addresses: seeds, isTls = tls !== undefined } = parsePdAddresses(pdAddressesOf(args));
-  const pd = await Pd.connect(pdAddressesOf(args), { tls, addressMap, timeoutMs, connectTimeoutMs, observe });
+  const drainMs = getIntegerOption(args, "drain-ms", { min: 0 }) ?? 10_000;
+  const { tls, addressMap, timeoutMs, connectTimeoutMs, observe } = await loadConnectOptions(args);
+  const { addresses: seeds, isTls = tls !== undefined } = parsePdAddresses(getPdAddresses(args));
+  const pd = await Pd.connect(getPdAddresses(args), {
+    tls,
+    addressMap,
+    timeoutMs,
+    connectTimeoutMs,
+    observe,
+  });
   try {
     const warn = createWarningLog();
-    const routes = new RelayRoutes(pd, {
+    const allowList = new RelayAllowList(pd, {
       seeds,
       isTls,
       addressMap: new Map(Object.entries(addressMap ?? {})),
       warn,
     });
-    await routes.refresh();
+    await allowList.refresh();
     const server = await listenRelay({
       token,
-      route: (address) => routes.route(address),
+      route: (address) => allowList.route(address),
       tls: isTls ? createTlsSource(tls ?? {}) : undefined,
       host,
       ...limits,
       warn,
     });
     try {
-      const stopSignalPromise = stopSignal();
+      const stopSignalPromise = waitForStopSignal();
       await print(`Relaying to cluster ${pd.clusterId} on ws://${server.address}\nCtrl-C stops it.`);
       console.error(`${await stopSignalPromise}: draining ${server.connections} connections`);
     } finally {
@@ -69,18 +81,18 @@ export async function relay(args: CommandLine, print: Print): Promise<number> {
   }
 }
 
-function integerOf(
+function getIntegerOption(
   args: CommandLine,
   name: OptionName,
   { min, max = Number.MAX_SAFE_INTEGER }: { readonly min: number; readonly max?: number },
 ): number | undefined {
-  const value = numberOf(args, name);
+  const value = getNumberOption(args, name);
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return value;
   const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
   throw new UsageError(`--${name} is "${value}", expected an integer ${range}`);
 }
 
-export interface RelayRoutesOptions {
+export interface RelayAllowListOptions {
   /** The `--pd` addresses. They are allowed even if PD does not list them, as with a load balancer. */
   readonly seeds: readonly string[];
   readonly isTls: boolean;
@@ -90,15 +102,15 @@ export interface RelayRoutesOptions {
 }
 
 /** The relay's allow-list: the seeds, PD's members and microservices, and the stores that were not removed. */
-export class RelayRoutes {
+export class RelayAllowList {
   readonly #pd: Pd;
-  readonly #options: RelayRoutesOptions;
+  readonly #options: RelayAllowListOptions;
   readonly #clock: Clock;
   #allowedAddresses: ReadonlySet<string> = new Set();
   #loadedAt = -Infinity;
   #pendingRefresh: Promise<void> | undefined;
 
-  constructor(pd: Pd, options: RelayRoutesOptions) {
+  constructor(pd: Pd, options: RelayAllowListOptions) {
     this.#pd = pd;
     this.#options = options;
     this.#clock = options.clock ?? systemClock;
@@ -113,7 +125,7 @@ export class RelayRoutes {
     // A refresh that is already in flight may miss a new store, so wait for it and refresh again if needed.
     if (!this.#allowedAddresses.has(address)) await this.#pendingRefresh;
     if (!this.#allowedAddresses.has(address)) await this.refresh();
-    else if (this.#clock.now() - this.#loadedAt > MAX_AGE_MS && this.#pendingRefresh === undefined) {
+    else if (this.#clock.now() - this.#loadedAt > REFRESH_INTERVAL_MS && this.#pendingRefresh === undefined) {
       this.refresh().catch((error) => warn(`cannot refresh the cluster's addresses: ${error.message}`));
     }
     return this.#allowedAddresses.has(address) ? parseAddress(addressMap.get(address) ?? address) : undefined;
@@ -131,7 +143,7 @@ export class RelayRoutes {
     const [members, stores, services] = await Promise.all([
       this.#pd.members(),
       this.#pd.stores(),
-      this.#services(),
+      this.#loadServiceUrls(),
     ]);
     const discoveredAddresses = [
       ...addressesOf([...members.flatMap(({ clientUrls }) => clientUrls), ...services]),
@@ -144,7 +156,7 @@ export class RelayRoutes {
   }
 
   /** The URLs of PD's microservices, if it has any. */
-  async #services(): Promise<string[]> {
+  async #loadServiceUrls(): Promise<string[]> {
     const { serviceModes, tsoUrls } = await this.#pd.clusterInfo();
     const urls = [...tsoUrls];
     if (!serviceModes.includes("api")) return urls;
@@ -162,4 +174,4 @@ export class RelayRoutes {
   }
 }
 
-const MAX_AGE_MS = 10_000;
+const REFRESH_INTERVAL_MS = 10_000;

@@ -5,13 +5,13 @@ import process from "node:process";
 import { isAccessToken, TOKEN_FORMAT } from "../../src/kv_connect/handler.ts";
 import { serveKv } from "../../src/kv_connect/mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type CommandLine, numberOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
-import { stopSignal } from "../terminal/interrupt.ts";
-import { gcScheduleOf, runScheduledGc } from "./gc.ts";
+import { type CommandLine, getNumberOption } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
+import { waitForStopSignal } from "../terminal/interrupt.ts";
+import { parseGcSchedule, runScheduledGc } from "./gc.ts";
 
 /** Serves until SIGINT or SIGTERM. */
-export function serveKvCommand(args: CommandLine): ClientWork {
+export function serveKvCommand(args: CommandLine): ClientCommand {
   // Read from the environment, because a command-line option would be visible in the process list.
   const accessToken = process.env["DENO_KV_ACCESS_TOKEN"];
   if (accessToken === undefined) {
@@ -22,12 +22,12 @@ export function serveKvCommand(args: CommandLine): ClientWork {
   if (!isAccessToken(accessToken)) {
     throw new UsageError(`DENO_KV_ACCESS_TOKEN is invalid: expected ${TOKEN_FORMAT}`);
   }
-  const port = numberOf(args, "port");
+  const port = getNumberOption(args, "port");
   const { host, prefix } = args.values;
   const hasGc = args.values["gc-keep"] !== undefined || args.values["gc-every"] !== undefined;
-  const schedule = hasGc ? gcScheduleOf(args, "gc-keep", "gc-every") : undefined;
+  const schedule = hasGc ? parseGcSchedule(args, "gc-keep", "gc-every") : undefined;
   return async (client, print) => {
-    const stopSignalPromise = stopSignal();
+    const stopSignalPromise = waitForStopSignal();
     const server = await serveKv(client, {
       accessToken,
       port,

@@ -4,21 +4,21 @@
 import type { Client, RangeInput, RegionId } from "../../mod.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
+import { type CommandLine, getNumberOption, parseRange } from "../args/options.ts";
+import type { ClientCommand } from "../client/connect.ts";
 import { checkDataMode } from "../client/data_mode.ts";
 import { formatBytes, parseBytes } from "../formats/encoding.ts";
-import { json, type Print } from "../terminal/output.ts";
+import { formatJson, type Print } from "../terminal/output.ts";
 
 /** The number of regions per ScatterRegion request. */
-const SCATTER_BATCH = 256;
+const SCATTER_BATCH_SIZE = 256;
 const SPLIT_ATTEMPTS = 3;
 
 /** Splits regions at the given keys, or divides a range by its data distribution. */
-export function split(args: CommandLine): ClientWork {
-  const regions = numberOf(args, "regions");
-  const megabytes = numberOf(args, "region-mb");
-  const range = rangeOf(args);
+export function split(args: CommandLine): ClientCommand {
+  const regions = getNumberOption(args, "regions");
+  const megabytes = getNumberOption(args, "region-mb");
+  const range = parseRange(args);
   if (regions === undefined && megabytes === undefined) {
     if (range !== undefined) throw new UsageError("split needs --regions N or --region-mb N for a range");
     if (args.operands.length === 0) throw new UsageError("split needs a KEY, or a range and --regions N");
@@ -38,7 +38,7 @@ export function split(args: CommandLine): ClientWork {
   return async (client, print) => {
     await checkDataMode(args, { action: "txn-write", range });
     const { boundaries } = await client.ranges.split(range, splitTarget, { scatter: false });
-    await report(args, boundaries, print);
+    await printBoundaries(args, boundaries, print);
     return 0;
   };
 }
@@ -60,18 +60,22 @@ async function splitAt(client: Client, args: CommandLine, print: Print): Promise
       `PD has not split regions at ${pendingKeys.length} of ${keys.length} keys, such as ${formattedKeys}: retry later`,
     );
   }
-  await report(args, keys, print);
+  await printBoundaries(args, keys, print);
   return 0;
 }
 
-async function report(args: CommandLine, boundaries: readonly Uint8Array[], print: Print): Promise<void> {
+async function printBoundaries(
+  args: CommandLine,
+  boundaries: readonly Uint8Array[],
+  print: Print,
+): Promise<void> {
   const formattedKeys = boundaries.map((key) => formatBytes(key, args.keyEncoding));
-  if (args.isJson) await print(json({ borders: formattedKeys }));
+  if (args.isJson) await print(formatJson({ borders: formattedKeys }));
   else await print([`regions begin at ${formattedKeys.length} keys:`, ...formattedKeys].join("\n"));
 }
 
-export function scatter(args: CommandLine): ClientWork {
-  const range = rangeOf(args) ?? {};
+export function scatter(args: CommandLine): ClientCommand {
+  const range = parseRange(args) ?? {};
   return async (client, print) => {
     const { regions, failed } = args.values.txn === true
       ? await client.ranges.scatter(range).then((result) => ({
@@ -79,7 +83,7 @@ export function scatter(args: CommandLine): ClientWork {
         failed: result.failedRegionIds.length,
       }))
       : await scatterRaw(client, range);
-    if (args.isJson) await print(json({ regions, failed }));
+    if (args.isJson) await print(formatJson({ regions, failed }));
     else await print(`${regions - failed} regions are spread over the stores`);
     if (failed === 0) return 0;
     console.error(
@@ -102,7 +106,7 @@ async function scatterRaw(
     ids = [];
   };
   for await (const { id } of client.pd.regions(range)) {
-    if (ids.push(id as RegionId) >= SCATTER_BATCH) await flush();
+    if (ids.push(id as RegionId) >= SCATTER_BATCH_SIZE) await flush();
   }
   if (ids.length > 0) await flush();
   return { regions, failed };

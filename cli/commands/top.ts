@@ -10,8 +10,8 @@ import { formatDuration } from "../args/duration.ts";
 import type { CommandLine } from "../args/options.ts";
 import { formatInline } from "../formats/encoding.ts";
 import { InterruptedError, withInterrupt } from "../terminal/interrupt.ts";
-import { json, type Print, table } from "../terminal/output.ts";
-import { megabytes } from "../terminal/progress.ts";
+import { formatJson, formatTable, type Print } from "../terminal/output.ts";
+import { formatMegabytes } from "../terminal/progress.ts";
 
 /** Stores send a heartbeat to PD only every 10 seconds, so a faster refresh is not useful. */
 const REDRAW_MS = 2_000;
@@ -22,7 +22,7 @@ const HEARTBEAT_TIMEOUT_MS = 35_000;
 export async function top(pd: Pd, args: CommandLine, print: Print): Promise<void> {
   if (process.stdout.isTTY !== true || args.isJson) {
     const sample = await sampleCluster(pd);
-    return await print(args.isJson ? json(sample) : renderFrame(sample, {}));
+    return await print(args.isJson ? formatJson(sample) : renderFrame(sample, {}));
   }
   try {
     await withInterrupt(async (signal) => {
@@ -34,11 +34,15 @@ export async function top(pd: Pd, args: CommandLine, print: Print): Promise<void
             rows: rows || undefined,
             columns: columns || undefined,
           });
-          await print(`${HOME}${frame.replaceAll("\n", `${END_OF_LINE}\n`)}${END_OF_SCREEN}`);
+          await print(
+            `${CURSOR_HOME}${frame.replaceAll("\n", `${ERASE_TO_END_OF_LINE}\n`)}${ERASE_TO_END_OF_SCREEN}`,
+          );
         } catch (error) {
           // Keep running through a PD outage, and show the error.
           if (!TikvError.is(error)) throw error;
-          await print(`${HOME}${formatInline(utf8Encode(error.message), "text")}${END_OF_LINE}`);
+          await print(
+            `${CURSOR_HOME}${formatInline(utf8Encode(error.message), "text")}${ERASE_TO_END_OF_LINE}`,
+          );
         }
         await sleep(REDRAW_MS, undefined, { signal }).catch(() => {});
         signal.throwIfAborted();
@@ -94,30 +98,30 @@ export function renderFrame(
   },
 ): string {
   const safePointLabel = historyMs === undefined ? "" : `   history of ${formatDuration(historyMs)}`;
-  const head = `cluster ${clusterId}   ${time.toISOString()}   ` +
+  const header = `cluster ${clusterId}   ${time.toISOString()}   ` +
     `PD leader ${
       pdLeader === undefined ? "unknown" : escapeText(pdLeader)
     }, ${pdMembers} in all${safePointLabel}`;
-  const sorted = [...stores].sort((a, b) => queriesOf(b) - queriesOf(a) || Number(a.id - b.id));
-  const body = table(
+  const sortedStores = [...stores].sort((a, b) => queryRateOf(b) - queryRateOf(a) || Number(a.id - b.id));
+  const body = formatTable(
     ["store", "address", "state", "regions", "disk", "read", "written", "queries", "slowness"],
-    sorted.map((store) => {
+    sortedStores.map((store) => {
       // Hide the stale rates of a store that has stopped sending heartbeats.
       const report = store.silentMs === undefined ? store.report : undefined;
       return [
         store.id,
         escapeText(store.address),
-        stateOf(store),
+        formatState(store),
         store.report?.regions,
-        diskOf(store.report),
-        report && `${megabytes(perSecond(report, report.readBytes))}/s`,
-        report && `${megabytes(perSecond(report, report.writtenBytes))}/s`,
+        formatDiskUsage(store.report),
+        report && `${formatMegabytes(perSecond(report, report.readBytes))}/s`,
+        report && `${formatMegabytes(perSecond(report, report.writtenBytes))}/s`,
         report && `${Math.round(perSecond(report, report.queries))}/s`,
         report?.slowScore,
       ];
     }),
   ).split("\n");
-  const lines = [head, "", ...body];
+  const lines = [header, "", ...body];
   // Reserve the last line for the cursor.
   const maxLines = Math.max(5, rows - 1);
   if (lines.length > maxLines) {
@@ -127,13 +131,13 @@ export function renderFrame(
   return lines.map((text) => text.slice(0, columns)).join("\n");
 }
 
-function stateOf({ state, silentMs, report }: ClusterSample["stores"][number]): string {
+function formatState({ state, silentMs, report }: ClusterSample["stores"][number]): string {
   if (silentMs !== undefined) return `silent for ${formatDuration(silentMs)}`;
   if (state === "offline") return "moves its data away";
   return report?.isBusy === true ? "busy" : state;
 }
 
-function queriesOf({ report, silentMs }: ClusterSample["stores"][number]): number {
+function queryRateOf({ report, silentMs }: ClusterSample["stores"][number]): number {
   return report === undefined || silentMs !== undefined ? 0 : perSecond(report, report.queries);
 }
 
@@ -141,7 +145,7 @@ function perSecond({ intervalMs }: PdStoreReport, count: number): number {
   return intervalMs === 0 ? 0 : count / intervalMs * 1_000;
 }
 
-function diskOf(report: PdStoreReport | undefined): string | undefined {
+function formatDiskUsage(report: PdStoreReport | undefined): string | undefined {
   if (report === undefined || report.capacityBytes === 0) return undefined;
   const { capacityBytes, availableBytes } = report;
   return `${Math.round(100 * (1 - availableBytes / capacityBytes))} % of ${
@@ -154,6 +158,6 @@ function escapeText(text: string): string {
   return formatInline(utf8Encode(text), "text");
 }
 
-const HOME = "\x1b[H";
-const END_OF_LINE = "\x1b[K";
-const END_OF_SCREEN = "\x1b[J";
+const CURSOR_HOME = "\x1b[H";
+const ERASE_TO_END_OF_LINE = "\x1b[K";
+const ERASE_TO_END_OF_SCREEN = "\x1b[J";

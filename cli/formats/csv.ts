@@ -27,18 +27,18 @@ export interface CsvDialect {
 /** A row and the offset of the next one. */
 export interface CsvRow {
   readonly cells: readonly string[];
-  readonly next: number;
+  readonly nextOffset: number;
 }
 
 /** Returns a parser of CSV rows that skips blank lines. */
-export function csvParser(dialect: CsvDialect): RecordParser<readonly string[]> {
+export function createCsvParser(dialect: CsvDialect): RecordParser<readonly string[]> {
   return (text, isEof, records): number => {
     let end = 0;
     while (end < text.length && !isBatchFull(records, end)) {
-      const row = rowAt(text, end, { dialect, isEof });
+      const row = parseRowAt(text, end, { dialect, isEof });
       if (row === undefined) break;
       if (!isBlank(row.cells)) records.push({ offset: end, record: row.cells });
-      end = row.next;
+      end = row.nextOffset;
     }
     return end;
   };
@@ -50,7 +50,7 @@ export function isBlank(cells: readonly string[]): boolean {
 }
 
 /** Parses the row at `start`. Returns undefined if it is incomplete and more input follows. */
-export function rowAt(
+export function parseRowAt(
   text: string,
   start: number,
   { dialect, isEof }: { readonly dialect: CsvDialect; readonly isEof: boolean },
@@ -65,7 +65,7 @@ export function rowAt(
     }
     if (dialect.skipInitialSpace === true && cells.length > 0 && text.charCodeAt(pos) === SPACE) pos++;
     if (text.charCodeAt(pos) === QUOTE && dialect.isUnquoted !== true) {
-      const closeOffset = closingQuote(text, pos);
+      const closeOffset = findClosingQuote(text, pos);
       if (!isEof && (closeOffset === undefined || closeOffset === length - 1)) return undefined;
       if (closeOffset === undefined) {
         throw new ParseError(pos, 'this quote is never closed, expected another " after the text');
@@ -80,7 +80,7 @@ export function rowAt(
         throw errorAfterQuote(text, pos, cell);
       }
     } else {
-      const from = pos;
+      const cellStart = pos;
       for (; pos < length; pos++) {
         const code = text.charCodeAt(pos);
         if (isEndOfCell(code, separator)) break;
@@ -92,7 +92,7 @@ export function rowAt(
           );
         }
       }
-      cells.push(text.slice(from, pos));
+      cells.push(text.slice(cellStart, pos));
     }
     if (pos >= length || text.charCodeAt(pos) !== separator) break;
     pos++;
@@ -100,7 +100,7 @@ export function rowAt(
   const isCr = text.charCodeAt(pos) === CR;
   // The next chunk may continue the row, or complete a CRLF.
   if (!isEof && (pos >= length || (isCr && pos === length - 1))) return undefined;
-  return { cells, next: Math.min(length, pos + (isCr && text.charCodeAt(pos + 1) === LF ? 2 : 1)) };
+  return { cells, nextOffset: Math.min(length, pos + (isCr && text.charCodeAt(pos + 1) === LF ? 2 : 1)) };
 }
 
 /** Unescapes doubled quotes. On a long cell, `replaceAll()` would allocate for millions of matches. */
@@ -119,7 +119,7 @@ function isEndOfCell(code: number, separator: number): boolean {
 }
 
 /** Returns the offset of the quote that closes the one at `openOffset`; undefined if it is not in `text`. */
-function closingQuote(text: string, openOffset: number): number | undefined {
+function findClosingQuote(text: string, openOffset: number): number | undefined {
   for (let pos = text.indexOf('"', openOffset + 1); pos >= 0; pos = text.indexOf('"', pos + 2)) {
     if (text.charCodeAt(pos + 1) !== QUOTE) return pos;
   }

@@ -22,7 +22,7 @@ export function parseBytes(text: string, encoding: TextEncoding): Uint8Array {
   switch (encoding) {
     case "hex":
       if (text.length % 2 === 0 && !/[^0-9a-fA-F]/.test(text)) return parseHex(text);
-      throw new TypeError(`${quoted(text)} is not valid hex: expected two hex digits per byte`);
+      throw new TypeError(`${quoteForMessage(text)} is not valid hex: expected two hex digits per byte`);
     case "escaped":
     case "typed":
       return unescapeBytes(text, encoding);
@@ -62,13 +62,13 @@ export function tryDecodeUtf8(bytes: Uint8Array): string | undefined {
 }
 
 /** Replaces control characters, line breaks and bidirectional marks by `\xNN`, for output to a terminal. */
-export function printable(text: string): string {
+export function escapeUnprintable(text: string): string {
   return text.replace(UNPRINTABLE, (character) => escapeBytes(utf8Encode(character)));
 }
 
 /** Quotes, truncates and escapes user input for an error message. */
-export function quoted(text: string): string {
-  return `"${printable(text.length <= 80 ? text : `${text.slice(0, 80)}…`)}"`;
+export function quoteForMessage(text: string): string {
+  return `"${escapeUnprintable(text.length <= 80 ? text : `${text.slice(0, 80)}…`)}"`;
 }
 
 /** Decodes in place: one value can hold millions of escapes. */
@@ -86,7 +86,9 @@ function unescapeBytes(text: string, encoding: "escaped" | "typed"): Uint8Array 
         byte = escaped;
         pos += 3;
       } else if (encoding === "escaped" && bytes[++pos] !== BACKSLASH) {
-        throw new TypeError(`Invalid escape at byte ${pos - 1} of ${quoted(text)}: expected \\\\ or \\xNN`);
+        throw new TypeError(
+          `Invalid escape at byte ${pos - 1} of ${quoteForMessage(text)}: expected \\\\ or \\xNN`,
+        );
       }
     }
     bytes[length++] = byte;
@@ -105,7 +107,7 @@ export function hexDigit(code: number = 0): number {
 function formatTyped(bytes: Uint8Array): string {
   const text = tryDecodeUtf8(bytes);
   if (text !== undefined) {
-    return printable(text.replace(ESCAPE_LOOKALIKE, "\\x5c"));
+    return escapeUnprintable(text.replace(ESCAPE_LOOKALIKE, "\\x5c"));
   }
   let result = "";
   bytes.forEach((byte, pos) => {

@@ -6,11 +6,11 @@ import { concatBytes } from "../../src/bytes/concat.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { ProtoWriter } from "../../src/bytes/writer.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type CommandLine, textOf } from "../args/options.ts";
-import { json } from "../terminal/output.ts";
+import { type CommandLine, getStringOption } from "../args/options.ts";
+import { formatJson } from "../terminal/output.ts";
 import { formatBytes, type NamedEncoding, parseBytes, type TextEncoding, tryDecodeUtf8 } from "./encoding.ts";
 import { InputError, type InputSource } from "./input.ts";
-import { type FileRow, rowsOf } from "./rows.ts";
+import { type FileRow, readRows } from "./rows.ts";
 
 /** JSON Lines as in a dump, CSV, or a compact format that only `txn import` reads. */
 export type ExportFormat = "json" | "csv" | "binary";
@@ -32,7 +32,7 @@ export interface DumpLine {
 }
 
 /** Formats an entry. Bytes that the requested encoding cannot represent are `escaped`. */
-export function dumpLine({ key, value }: Entry, encodings: Encodings): DumpLine {
+export function toDumpLine({ key, value }: Entry, encodings: Encodings): DumpLine {
   const [keyText, keyEncoding] = encodeField(key, encodings.keyEncoding);
   const [valueText, valueEncoding] = encodeField(value, encodings.valueEncoding);
   return { key: keyText, value: valueText, keyEncoding, valueEncoding };
@@ -43,57 +43,61 @@ export type Encodings = Pick<CommandLine, "keyEncoding" | "valueEncoding">;
 /** Encodes bytes as a string. Also returns the encoding, unless the string is literal. */
 export function encodeField(
   bytes: Uint8Array,
-  requested: TextEncoding,
+  requestedEncoding: TextEncoding,
 ): [text: string, encoding?: NamedEncoding] {
-  const encoding = requested === "hex" || (requested === "utf8" && tryDecodeUtf8(bytes) !== undefined)
-    ? requested
-    : "escaped";
+  const encoding =
+    requestedEncoding === "hex" || (requestedEncoding === "utf8" && tryDecodeUtf8(bytes) !== undefined)
+      ? requestedEncoding
+      : "escaped";
   const text = formatBytes(bytes, encoding);
   return encoding === "hex" || text.includes("\\") ? [text, encoding] : [text];
 }
 
 /** Returns the FILE operand of `txn export` and `txn import`. */
-export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): string {
+export function getExportPath({ command, operands: [path = "-"] }: CommandLine): string {
   if (path !== "-") return path;
   throw new UsageError(`${command} needs a FILE; for pipes use dump --txn and load --txn`);
 }
 
 /** The format given by `--format` or the file extension. */
-export function exportFormatOf(args: CommandLine, path: string): ExportFormat {
-  const requested = textOf(args, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
+export function getExportFormat(args: CommandLine, path: string): ExportFormat {
+  const requestedEncoding = getStringOption(args, "format")?.toLowerCase() ??
+    /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
     "";
-  const format = Object.hasOwn(FORMATS, requested) ? FORMATS[requested] : undefined;
+  const format = Object.hasOwn(FORMATS, requestedEncoding) ? FORMATS[requestedEncoding] : undefined;
   if (format !== undefined) return format;
   throw new UsageError(
-    textOf(args, "format") === undefined
+    getStringOption(args, "format") === undefined
       ? `"${path}" has no known extension: use .jsonl, .csv or .tikv, or pass --format json|csv|binary`
-      : `--format is "${requested}", expected json, csv or binary`,
+      : `--format is "${requestedEncoding}", expected json, csv or binary`,
   );
 }
 
 /** Returns a page encoder. It is stateless, so a resumed export can append to the file. */
-export function entryWriter(
+export function createPageEncoder(
   format: ExportFormat,
   encodings: Encodings,
 ): (entries: readonly Entry[]) => Uint8Array {
   switch (format) {
     case "json":
       return (entries) =>
-        utf8Encode(entries.map((entry) => `${json(dumpLine(entry, encodings))}\n`).join(""));
+        utf8Encode(entries.map((entry) => `${formatJson(toDumpLine(entry, encodings))}\n`).join(""));
     case "csv":
       return (entries) =>
-        utf8Encode(entries.map(({ key, value }) => `${cellOf(key)},${cellOf(value)}\n`).join(""));
+        utf8Encode(
+          entries.map(({ key, value }) => `${formatCsvCell(key)},${formatCsvCell(value)}\n`).join(""),
+        );
     case "binary":
       return encodeBinary;
   }
 }
 
-export function headerOf(format: ExportFormat): Uint8Array {
+export function encodeFileHeader(format: ExportFormat): Uint8Array {
   return utf8Encode(format === "csv" ? "key,value\n" : "");
 }
 
 /** Reads the entries in batches. Throws an {@linkcode InputError} on malformed input. */
-export async function* entriesOf(
+export async function* readExportEntries(
   source: InputSource,
   format: ExportFormat,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
@@ -105,14 +109,14 @@ export async function* entriesOf(
     format,
     separator: format === "csv" ? "," : undefined,
   };
-  for await (const rows of rowsOf(source, hints)) yield rows.map(entryOf);
+  for await (const rows of readRows(source, hints)) yield rows.map(toEntry);
 }
 
-function entryOf(row: FileRow): Entry {
-  const bytesOf = (column: "key" | "value"): Uint8Array =>
+function toEntry(row: FileRow): Entry {
+  const decodeColumn = (column: "key" | "value"): Uint8Array =>
     parseBytes(row.text(column, column), row.isObject ? row.encodingOf(column) ?? "text" : "typed");
   try {
-    return { key: bytesOf("key"), value: bytesOf("value") };
+    return { key: decodeColumn("key"), value: decodeColumn("value") };
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
     throw new InputError(error.message, row.position);
@@ -120,9 +124,9 @@ function entryOf(row: FileRow): Entry {
 }
 
 /** Escapes a leading formula character, which a spreadsheet would evaluate (CSV injection). */
-function cellOf(bytes: Uint8Array): string {
+function formatCsvCell(bytes: Uint8Array): string {
   const text = formatBytes(bytes, "typed").replace(
-    FORMULA,
+    FORMULA_PATTERN,
     (character) => `\\x${character.charCodeAt(0).toString(16)}`,
   );
   return /[",;\s]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
@@ -153,38 +157,38 @@ export async function* decodeBinary(
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   let previousKey: Uint8Array = new Uint8Array(0);
   let remainder: Uint8Array = new Uint8Array(0);
-  const pending: Uint8Array[] = [];
+  const pendingChunks: Uint8Array[] = [];
   let pendingBytes = 0;
   for await (const chunk of chunks) {
-    pending.push(chunk);
+    pendingChunks.push(chunk);
     pendingBytes += chunk.length;
     // Wait until the buffer has doubled, so that a long value is not reparsed for each chunk.
     if (pendingBytes < remainder.length) continue;
-    remainder = concatBytes(remainder, ...pending.splice(0));
+    remainder = concatBytes(remainder, ...pendingChunks.splice(0));
     pendingBytes = 0;
-    const { entries, next } = parseEntries(remainder, previousKey);
+    const { entries, nextOffset } = parseEntries(remainder, previousKey);
     previousKey = entries.at(-1)?.key ?? previousKey;
-    remainder = remainder.subarray(next);
+    remainder = remainder.subarray(nextOffset);
     if (entries.length > 0) yield entries;
   }
-  remainder = concatBytes(remainder, ...pending);
-  const { entries, next } = parseEntries(remainder, previousKey);
+  remainder = concatBytes(remainder, ...pendingChunks);
+  const { entries, nextOffset } = parseEntries(remainder, previousKey);
   if (entries.length > 0) yield entries;
-  if (next < remainder.length) throw new InputError("the last entry is truncated");
+  if (nextOffset < remainder.length) throw new InputError("the last entry is truncated");
 }
 
 function parseEntries(
   bytes: Uint8Array,
   initialKey: Uint8Array,
-): { readonly entries: readonly Entry[]; readonly next: number } {
+): { readonly entries: readonly Entry[]; readonly nextOffset: number } {
   const entries: Entry[] = [];
   let previousKey = initialKey;
-  let next = 0;
+  let nextOffset = 0;
   for (let pos: number | undefined = 0; pos !== undefined;) {
-    next = pos;
-    const sharedPrefix = varintAt(bytes, pos);
-    const remainder = sharedPrefix && bytesAt(bytes, sharedPrefix.next);
-    const value = remainder && bytesAt(bytes, remainder.next);
+    nextOffset = pos;
+    const sharedPrefix = readVarintAt(bytes, pos);
+    const remainder = sharedPrefix && readBytesAt(bytes, sharedPrefix.nextOffset);
+    const value = remainder && readBytesAt(bytes, remainder.nextOffset);
     if (value !== undefined && remainder !== undefined && sharedPrefix !== undefined) {
       if (sharedPrefix.number > previousKey.length) {
         throw new InputError("the file is corrupt: invalid key prefix length");
@@ -193,31 +197,31 @@ function parseEntries(
       entries.push({ key, value: value.slice });
       previousKey = key;
     }
-    pos = value?.next;
+    pos = value?.nextOffset;
   }
-  return { entries, next };
+  return { entries, nextOffset };
 }
 
-function bytesAt(
+function readBytesAt(
   bytes: Uint8Array,
   pos: number,
-): { readonly slice: Uint8Array; readonly next: number } | undefined {
-  const length = varintAt(bytes, pos);
-  if (length === undefined || length.next + length.number > bytes.length) return undefined;
-  const next = length.next + length.number;
-  return { slice: bytes.subarray(length.next, next), next };
+): { readonly slice: Uint8Array; readonly nextOffset: number } | undefined {
+  const length = readVarintAt(bytes, pos);
+  if (length === undefined || length.nextOffset + length.number > bytes.length) return undefined;
+  const nextOffset = length.nextOffset + length.number;
+  return { slice: bytes.subarray(length.nextOffset, nextOffset), nextOffset };
 }
 
-function varintAt(
+function readVarintAt(
   bytes: Uint8Array,
   start: number,
-): { readonly number: number; readonly next: number } | undefined {
+): { readonly number: number; readonly nextOffset: number } | undefined {
   let number = 0;
   for (let pos = start; pos < bytes.length; pos++) {
     const byte = bytes[pos] as number;
     number += (byte & 0x7f) * 2 ** (7 * (pos - start));
     if (number > MAX_LENGTH) throw new InputError("the file is corrupt: invalid entry length");
-    if (byte < 0x80) return { number, next: pos + 1 };
+    if (byte < 0x80) return { number, nextOffset: pos + 1 };
   }
   return undefined;
 }
@@ -231,5 +235,5 @@ const FORMATS: Readonly<Record<string, ExportFormat>> = {
   tikv: "binary",
 };
 /** The start of a spreadsheet formula, excluding signed numbers. */
-const FORMULA = /^(?:[=@]|[+-](?!\d+(?:\.\d+)?$))/;
+const FORMULA_PATTERN = /^(?:[=@]|[+-](?!\d+(?:\.\d+)?$))/;
 const MAX_LENGTH = 2 ** 31;

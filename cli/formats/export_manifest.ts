@@ -7,7 +7,7 @@ import { crc64 } from "../../src/bytes/crc64.ts";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { formatTime } from "../args/duration.ts";
-import { type CommandLine, connectOptionsOf, keyspaceOf } from "../args/options.ts";
+import { type CommandLine, keyspaceOf, loadConnectOptions } from "../args/options.ts";
 import { readIfExists, replaceFile } from "../transfer/files.ts";
 import type { ExportFormat } from "./export_format.ts";
 import { InputError } from "./input.ts";
@@ -31,11 +31,11 @@ export interface ExportManifest extends ClusterScope {
   /** The checkpointed length of the file; later bytes are discarded. */
   readonly fileBytes: number;
   /** The first key not yet exported; undefined once the export is complete. */
-  readonly next: Uint8Array | undefined;
+  readonly resumeKey: Uint8Array | undefined;
 }
 
-export async function scopeOf({ clusterId }: Client, args: CommandLine): Promise<ClusterScope> {
-  return { clusterId, keyspace: keyspaceOf(await connectOptionsOf(args)) };
+export async function getClusterScope({ clusterId }: Client, args: CommandLine): Promise<ClusterScope> {
+  return { clusterId, keyspace: keyspaceOf(await loadConnectOptions(args)) };
 }
 
 /** For example `cluster 7, keyspace "shop"`. */
@@ -49,10 +49,11 @@ export function manifestPathOf(path: string): string {
 
 /** Replaces the manifest atomically. */
 export async function writeExportManifest(path: string, manifest: ExportManifest): Promise<void> {
-  const { format, clusterId, keyspace, range, ts, barrier, entries, checksum, fileBytes, next } = manifest;
+  const { format, clusterId, keyspace, range, ts, barrier, entries, checksum, fileBytes, resumeKey } =
+    manifest;
   const fields = {
     tikvExport: VERSION,
-    isWhole: next === undefined,
+    isWhole: resumeKey === undefined,
     format,
     entries,
     checksum: String(checksum),
@@ -65,7 +66,7 @@ export async function writeExportManifest(path: string, manifest: ExportManifest
     startHex: hex(range.start),
     endHex: hex(range.end),
     holder: barrier,
-    nextHex: next === undefined ? null : hex(next),
+    nextHex: resumeKey === undefined ? null : hex(resumeKey),
   };
   await replaceFile(manifestPathOf(path), `${JSON.stringify(fields, undefined, 2)}\n`);
 }
@@ -119,7 +120,7 @@ function parseManifest(fields: Partial<Record<string, unknown>>): ExportManifest
     keyspace: fields["keyspace"] === null ? undefined : text("keyspace"),
     range: { start: parseHex(text("startHex")), end: parseHex(text("endHex")) },
     barrier: text("holder"),
-    next: fields["isWhole"] === true ? undefined : parseHex(text("nextHex")),
+    resumeKey: fields["isWhole"] === true ? undefined : parseHex(text("nextHex")),
   };
 }
 

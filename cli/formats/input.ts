@@ -42,15 +42,15 @@ export interface InputSource {
   /** The lowercase file extension, ignoring ".gz", such as `csv`; empty if there is none. */
   readonly extension: string;
   /** Undefined for a stream, which can be read only once. */
-  readonly bytes: number | undefined;
+  readonly sizeBytes: number | undefined;
   /** Each call reads from the start of the input. */
   read(): AsyncIterable<Uint8Array>;
 }
 
 /** Opens a path; `-` is standard input. */
-export async function sourceOf(path: string): Promise<InputSource> {
+export async function openSource(path: string): Promise<InputSource> {
   if (path === "-") {
-    return { name: "standard input", extension: "", bytes: undefined, read: () => process.stdin };
+    return { name: "standard input", extension: "", sizeBytes: undefined, read: () => process.stdin };
   }
   const extension = /\.([^./\\]+)$/.exec(path.replace(/\.gz$/i, ""))?.[1]?.toLowerCase() ?? "";
   const stats = await stat(path).catch((cause: Error & { code?: string }) => {
@@ -62,7 +62,7 @@ export async function sourceOf(path: string): Promise<InputSource> {
     name: `"${path}"`,
     extension,
     // A path can name a pipe, such as /dev/stdin or <(…).
-    bytes: stats.isFile() ? stats.size : undefined,
+    sizeBytes: stats.isFile() ? stats.size : undefined,
     read: () => createReadStream(path, { highWaterMark: CHUNK_BYTES }),
   };
 }
@@ -77,25 +77,25 @@ export async function* decodeText(
 ): AsyncGenerator<string, void, undefined> {
   const chunks = input[Symbol.asyncIterator]();
   try {
-    let start: Uint8Array = new Uint8Array(0);
-    while (start.length < PROBE_BYTES) {
+    let firstChunk: Uint8Array = new Uint8Array(0);
+    while (firstChunk.length < PROBE_BYTES) {
       const { done, value } = await chunks.next();
       if (done === true) break;
-      start = concatBytes(start, value);
+      firstChunk = concatBytes(firstChunk, value);
     }
-    if (start[0] === 0x1f && start[1] === 0x8b) {
-      yield* decodeText(gunzipChunks(prependChunk(start, chunks)), encoding);
-    } else yield* decodeChunks(start, chunks, encoding);
+    if (firstChunk[0] === 0x1f && firstChunk[1] === 0x8b) {
+      yield* decodeText(gunzipChunks(prependChunk(firstChunk, chunks)), encoding);
+    } else yield* decodeChunks(firstChunk, chunks, encoding);
   } finally {
     await chunks.return?.();
   }
 }
 
 async function* prependChunk(
-  start: Uint8Array,
+  firstChunk: Uint8Array,
   chunks: AsyncIterator<Uint8Array>,
 ): AsyncGenerator<Uint8Array, void, undefined> {
-  yield start;
+  yield firstChunk;
   for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) yield next.value;
 }
 
@@ -114,13 +114,13 @@ async function* gunzipChunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<U
 }
 
 async function* decodeChunks(
-  start: Uint8Array,
+  firstChunk: Uint8Array,
   chunks: AsyncIterator<Uint8Array>,
-  requested: string | undefined,
+  requestedEncoding: string | undefined,
 ): AsyncGenerator<string, void, undefined> {
-  const { encoding, bomBytes } = encodingOf(start, requested);
-  const decoder = decoderOf(encoding);
-  let undecodedBytes = start.subarray(bomBytes);
+  const { encoding, bomBytes } = detectEncoding(firstChunk, requestedEncoding);
+  const decoder = createDecoder(encoding);
+  let undecodedBytes = firstChunk.subarray(bomBytes);
   for (let isDone = false; !isDone;) {
     const next = await chunks.next();
     isDone = next.done === true;
@@ -136,8 +136,10 @@ async function* decodeChunks(
       text = decoder.decode(bytes);
     } catch {
       const validLength = validPrefixLength(bytes, encoding);
-      yield decoderOf(encoding).decode(bytes.subarray(0, validLength));
-      throw new InputError(describeInvalidBytes(bytes.subarray(validLength), decoder.encoding, requested));
+      yield createDecoder(encoding).decode(bytes.subarray(0, validLength));
+      throw new InputError(
+        describeInvalidBytes(bytes.subarray(validLength), decoder.encoding, requestedEncoding),
+      );
     }
     undecodedBytes = undecodedBytes.subarray(completeLength);
     if (undecodedBytes.length > MAX_UNDECODED_BYTES) throw new InputError("a cell is longer than 16 MiB");
@@ -146,34 +148,34 @@ async function* decodeChunks(
 }
 
 /** Detects the encoding from the first bytes. Throws for known binary formats. */
-function encodingOf(
-  start: Uint8Array,
-  requested: string | undefined,
+function detectEncoding(
+  firstChunk: Uint8Array,
+  requestedEncoding: string | undefined,
 ): { encoding: string; bomBytes: number } {
   const hasSignature = (signature: readonly number[]): boolean =>
-    signature.every((byte, pos) => start[pos] === byte);
-  const binaryFormat = OTHER_FORMATS.find(({ signature }) => hasSignature(signature));
+    signature.every((byte, pos) => firstChunk[pos] === byte);
+  const binaryFormat = BINARY_FORMATS.find(({ signature }) => hasSignature(signature));
   if (binaryFormat !== undefined) throw new InputError(`it is ${binaryFormat.description}`);
   const bom = BOMS.find(({ bytes }) => hasSignature(bytes));
   if (bom !== undefined) return { encoding: bom.encoding, bomBytes: bom.bytes.length };
-  return { encoding: requested ?? detectUtf16(start) ?? "utf-8", bomBytes: 0 };
+  return { encoding: requestedEncoding ?? detectUtf16(firstChunk) ?? "utf-8", bomBytes: 0 };
 }
 
 /**
  * Detects UTF-16 without a BOM: in mostly ASCII text, zero bytes are frequent and occur at only even or only
  * odd offsets. That is implausible in UTF-8.
  */
-function detectUtf16(start: Uint8Array): string | undefined {
-  const zeros = [0, 0];
-  start.forEach((byte, pos) => {
-    if (byte === 0) (zeros[pos % 2] as number)++;
+function detectUtf16(firstChunk: Uint8Array): string | undefined {
+  const zeroCounts = [0, 0];
+  firstChunk.forEach((byte, pos) => {
+    if (byte === 0) (zeroCounts[pos % 2] as number)++;
   });
-  const [even = 0, oddZeros = 0] = zeros;
-  if (Math.max(even, oddZeros) < start.length / 8 || even + oddZeros < MIN_ZERO_BYTES) return undefined;
+  const [even = 0, oddZeros = 0] = zeroCounts;
+  if (Math.max(even, oddZeros) < firstChunk.length / 8 || even + oddZeros < MIN_ZERO_BYTES) return undefined;
   return even === 0 ? "utf-16le" : oddZeros === 0 ? "utf-16be" : undefined;
 }
 
-function decoderOf(encoding: string): TextDecoder {
+function createDecoder(encoding: string): TextDecoder {
   try {
     return new TextDecoder(encoding, { fatal: true, ignoreBOM: true });
   } catch (cause) {
@@ -216,7 +218,7 @@ function validPrefixLength(bytes: Uint8Array, encoding: string): number {
   while (invalidLength - validLength > 1) {
     const middle = (validLength + invalidLength) >> 1;
     try {
-      decoderOf(encoding).decode(bytes.subarray(0, middle), { stream: true });
+      createDecoder(encoding).decode(bytes.subarray(0, middle), { stream: true });
       validLength = middle;
     } catch {
       invalidLength = middle;
@@ -229,19 +231,23 @@ function validPrefixLength(bytes: Uint8Array, encoding: string): number {
 
 function isDecodable(bytes: Uint8Array, encoding: string): boolean {
   try {
-    decoderOf(encoding).decode(bytes);
+    createDecoder(encoding).decode(bytes);
     return true;
   } catch {
     return false;
   }
 }
 
-function describeInvalidBytes(bytes: Uint8Array, encoding: string, requested: string | undefined): string {
+function describeInvalidBytes(
+  bytes: Uint8Array,
+  encoding: string,
+  requestedEncoding: string | undefined,
+): string {
   const hexBytes = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
     " ",
   );
   const message = `the bytes ${hexBytes} are not valid ${encoding.toUpperCase()}`;
-  if (requested !== undefined) {
+  if (requestedEncoding !== undefined) {
     return `${message}, the value of --encoding; expected the encoding that the file is in`;
   }
   if (encoding !== "utf-8") {
@@ -265,7 +271,7 @@ const BOMS: readonly { readonly bytes: readonly number[]; readonly encoding: str
 const MULTI_BYTE_ENCODINGS = /^(?:gb|big5|euc-|shift_jis)/;
 
 /** Binary formats that users may pass by mistake. */
-const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly description: string }[] = [
+const BINARY_FORMATS: readonly { readonly signature: readonly number[]; readonly description: string }[] = [
   {
     signature: [0x50, 0x4b, 3, 4],
     description: "a ZIP archive or an Excel workbook: save the sheet as CSV UTF-8",

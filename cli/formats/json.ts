@@ -8,13 +8,13 @@ export interface JsonObject {
   readonly source: string;
   /** In a long row, nested arrays and objects are left empty. */
   readonly members: Readonly<Record<string, unknown>>;
-  readonly isItem: boolean;
+  readonly isArrayElement: boolean;
 }
 
 /** The parser state: the tokens expected next. */
 type ParserState = "anything" | "object" | "item" | "item or end" | "comma or end" | "nothing";
 
-export function jsonParser(): RecordParser<JsonObject> {
+export function createJsonParser(): RecordParser<JsonObject> {
   let state: ParserState = "anything";
   return (text, isEof, records): number => {
     let end = 0;
@@ -38,14 +38,14 @@ export function jsonParser(): RecordParser<JsonObject> {
         continue;
       }
       if (character !== "{" || state === "comma or end" || state === "nothing") {
-        throw new ParseError(pos, `found ${describeTokenAt(text, pos)}, expected ${EXPECTED[state]}`);
+        throw new ParseError(pos, `found ${describeTokenAt(text, pos)}, expected ${EXPECTED_TOKENS[state]}`);
       }
       const objectEnd = endOfObject(text, pos);
       if (objectEnd === undefined && !isEof) return end;
       const source = text.slice(pos, objectEnd);
-      const isItem: boolean = state !== "anything" && state !== "object";
-      records.push({ offset: pos, record: { source, members: parse(source, pos), isItem } });
-      state = isItem ? "comma or end" : "object";
+      const isArrayElement: boolean = state !== "anything" && state !== "object";
+      records.push({ offset: pos, record: { source, members: parse(source, pos), isArrayElement } });
+      state = isArrayElement ? "comma or end" : "object";
       end = pos + source.length;
     }
   };
@@ -61,13 +61,14 @@ const TRANSITIONS: Readonly<Record<ParserState, Readonly<Record<string, ParserSt
   "nothing": {},
 };
 
-const ROW = 'a row such as {"key": "…", "value": "…"}';
+const ROW_DESCRIPTION = 'a row such as {"key": "…", "value": "…"}';
 
-const EXPECTED: Readonly<Record<ParserState, string>> = {
-  "anything": `${ROW}; a table is read with --format csv`,
-  "object": `${ROW} or the end; a comma is only allowed between the items of an array, within [ and ]`,
-  "item": `${ROW}; there is no comma after the last one`,
-  "item or end": `${ROW} or "]"`,
+const EXPECTED_TOKENS: Readonly<Record<ParserState, string>> = {
+  "anything": `${ROW_DESCRIPTION}; a table is read with --format csv`,
+  "object":
+    `${ROW_DESCRIPTION} or the end; a comma is only allowed between the items of an array, within [ and ]`,
+  "item": `${ROW_DESCRIPTION}; there is no comma after the last one`,
+  "item or end": `${ROW_DESCRIPTION} or "]"`,
   "comma or end": 'a comma or "]"',
   "nothing": "nothing after the array; several arrays are several files",
 };
@@ -146,10 +147,12 @@ function endOfObject(text: string, open: number): number | undefined {
         if (current === BACKSLASH) pos++;
         else if (current === LF || current === CR) return pos + 1;
       }
-    } else if (code === OPEN || code === OPEN_LIST) {
-      if (depth > 0 && preceding !== COLON && preceding !== COMMA && preceding !== OPEN_LIST) return pos + 1;
+    } else if (code === OPEN_BRACE || code === OPEN_BRACKET) {
+      if (depth > 0 && preceding !== COLON && preceding !== COMMA && preceding !== OPEN_BRACKET) {
+        return pos + 1;
+      }
       depth++;
-    } else if (code === CLOSE || code === CLOSE_LIST) {
+    } else if (code === CLOSE_BRACE || code === CLOSE_BRACKET) {
       if (--depth === 0) return pos + 1;
     }
     if (!isSpace(code)) preceding = code;
@@ -172,52 +175,52 @@ export function findJsonError(
   /** The stack of unclosed `{` and `[`. */
   const open: string[] = [];
   let pos = skipWhitespace(text, 0);
-  let expecting: "value" | "value or ]" | "name" | "name or }" | "next" = "value";
+  let expectedToken: "value" | "value or ]" | "name" | "name or }" | "next" = "value";
   for (;;) {
     const token = text.charAt(pos);
-    if (expecting === "next") {
+    if (expectedToken === "next") {
       const current = open.at(-1);
       if (current === undefined) {
-        return pos === text.length ? undefined : unexpectedToken(text, pos, "nothing after the value");
+        return pos === text.length ? undefined : unexpectedTokenError(text, pos, "nothing after the value");
       }
       if (open.length === 1 && current === "{") onMember?.(name, text.slice(valuePos, pos).trimEnd());
-      const closing = current === "{" ? "}" : "]";
-      if (token === closing) open.pop();
-      else if (token === ",") expecting = current === "{" ? "name" : "value";
-      else return unexpectedToken(text, pos, `a comma or "${closing}"`);
+      const closingBracket = current === "{" ? "}" : "]";
+      if (token === closingBracket) open.pop();
+      else if (token === ",") expectedToken = current === "{" ? "name" : "value";
+      else return unexpectedTokenError(text, pos, `a comma or "${closingBracket}"`);
       pos = skipWhitespace(text, pos + 1);
-    } else if (expecting === "name" || expecting === "name or }") {
-      if (token === "}" && expecting === "name or }") {
+    } else if (expectedToken === "name" || expectedToken === "name or }") {
+      if (token === "}" && expectedToken === "name or }") {
         open.pop();
-        expecting = "next";
+        expectedToken = "next";
         pos = skipWhitespace(text, pos + 1);
         continue;
       }
-      if (token !== '"') return unexpectedToken(text, pos, 'a name in double quotes, as in "key"');
+      if (token !== '"') return unexpectedTokenError(text, pos, 'a name in double quotes, as in "key"');
       const end = endOfString(text, pos);
       if (end instanceof ParseError) return end;
       if (open.length === 1) name = text.slice(pos, end);
       pos = skipWhitespace(text, end);
-      if (text.charAt(pos) !== ":") return unexpectedToken(text, pos, "a colon");
+      if (text.charAt(pos) !== ":") return unexpectedTokenError(text, pos, "a colon");
       pos = skipWhitespace(text, pos + 1);
       if (open.length === 1) valuePos = pos;
-      expecting = "value";
-    } else if (token === "]" && expecting === "value or ]") {
+      expectedToken = "value";
+    } else if (token === "]" && expectedToken === "value or ]") {
       open.pop();
-      expecting = "next";
+      expectedToken = "next";
       pos = skipWhitespace(text, pos + 1);
     } else if (token === "{" || token === "[") {
       if (open.length === MAX_DEPTH) {
         return new ParseError(pos, `JSON is nested more than ${MAX_DEPTH} levels deep`);
       }
       open.push(token);
-      expecting = token === "{" ? "name or }" : "value or ]";
+      expectedToken = token === "{" ? "name or }" : "value or ]";
       pos = skipWhitespace(text, pos + 1);
     } else {
-      const end = token === '"' ? endOfString(text, pos) : endOfWord(text, pos);
+      const end = token === '"' ? endOfString(text, pos) : endOfLiteral(text, pos);
       if (end instanceof ParseError) return end;
       pos = skipWhitespace(text, end);
-      expecting = "next";
+      expectedToken = "next";
     }
   }
 }
@@ -226,8 +229,8 @@ export function findJsonError(
 export function describeTokenAt(text: string, pos: number): string {
   if (pos >= text.length) return "the end";
   const lookahead = text.slice(pos, pos + 40);
-  const mistake = COMMON_MISTAKES.find(({ pattern }) => pattern.test(lookahead));
-  if (mistake !== undefined) return mistake.description;
+  const knownError = COMMON_ERRORS.find(({ pattern }) => pattern.test(lookahead));
+  if (knownError !== undefined) return knownError.description;
   const word = /^[\p{L}\p{N}_$.+-]+/u.exec(lookahead)?.[0];
   if (word !== undefined) return `"${word}"`;
   const code = lookahead.codePointAt(0) ?? 0;
@@ -238,7 +241,7 @@ export function describeTokenAt(text: string, pos: number): string {
     : `"${character}"`;
 }
 
-function unexpectedToken(text: string, pos: number, expected: string): ParseError {
+function unexpectedTokenError(text: string, pos: number, expected: string): ParseError {
   const token = describeTokenAt(text, pos);
   const preceding = text.slice(0, pos).trimEnd();
   const isTrailing = preceding.endsWith(",") && /^[}\]]/.test(text.slice(pos, pos + 1));
@@ -280,17 +283,17 @@ function endOfString(text: string, open: number): number | ParseError {
   return new ParseError(open, "found a string without a closing quote");
 }
 
-function endOfWord(text: string, pos: number): number | ParseError {
-  WORD.lastIndex = pos;
-  const word = WORD.exec(text)?.[0];
-  return word === undefined ? unexpectedToken(text, pos, "a value") : pos + word.length;
+function endOfLiteral(text: string, pos: number): number | ParseError {
+  LITERAL_PATTERN.lastIndex = pos;
+  const word = LITERAL_PATTERN.exec(text)?.[0];
+  return word === undefined ? unexpectedTokenError(text, pos, "a value") : pos + word.length;
 }
 
 const MAX_DEPTH = 1_000_000;
-const WORD = /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/y;
+const LITERAL_PATTERN = /(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/y;
 
 /** Common non-JSON content, with a description for the error message. */
-const COMMON_MISTAKES: readonly { readonly pattern: RegExp; readonly description: string }[] = [
+const COMMON_ERRORS: readonly { readonly pattern: RegExp; readonly description: string }[] = [
   { pattern: /^(?:```|~~~)/, description: "the fence of a code block, copied with it" },
   { pattern: /^(?:\/\/|\/\*|#|--)/, description: "a comment, which JSON does not allow" },
   {
@@ -307,10 +310,10 @@ const LF = 0x0a;
 const CR = 0x0d;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
-const OPEN = 0x7b;
-const CLOSE = 0x7d;
-const OPEN_LIST = 0x5b;
-const CLOSE_LIST = 0x5d;
+const OPEN_BRACE = 0x7b;
+const CLOSE_BRACE = 0x7d;
+const OPEN_BRACKET = 0x5b;
+const CLOSE_BRACKET = 0x5d;
 const COLON = 0x3a;
 const COMMA = 0x2c;
 const BOM = 0xfeff;

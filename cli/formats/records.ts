@@ -48,13 +48,13 @@ export const MAX_STRING_BYTES = 34_000_000;
  * Yields the records in batches of bounded size; a batch may be empty. `start` is the position of the first
  * character.
  */
-export async function* recordsOf<T>(
+export async function* parseRecords<T>(
   chunks: AsyncIterable<string>,
   parse: RecordParser<T>,
   start: TextPosition = { line: 1, column: 1 },
 ): AsyncGenerator<readonly LocatedRecord<T>[], void, undefined> {
   // Buffered as UTF-8: appending to a string would keep two copies of a long record on the heap.
-  let pending: Uint8Array[] = [];
+  let pendingChunks: Uint8Array[] = [];
   let pendingBytes = 0;
   // Reparse an incomplete record only when the buffer has doubled. Reparsing on every chunk would take
   // quadratic time.
@@ -62,13 +62,13 @@ export async function* recordsOf<T>(
 
   function push(text: string): void {
     const bytes = Buffer.from(text);
-    pending.push(bytes);
+    pendingChunks.push(bytes);
     pendingBytes += bytes.length;
   }
 
   function* parsePending(isEof: boolean): Generator<LocatedRecord<T>[], void, undefined> {
-    let text = Buffer.concat(pending).toString();
-    [pending, pendingBytes] = [[], 0];
+    let text = Buffer.concat(pendingChunks).toString();
+    [pendingChunks, pendingBytes] = [[], 0];
     for (let isFull = true; isFull;) {
       const records: ParsedRecord<T>[] = [];
       let end = 0;
@@ -97,7 +97,7 @@ export async function* recordsOf<T>(
       try {
         next = await iterator.next();
       } catch (error) {
-        throw locateAtEnd(Buffer.concat(pending).toString(), error, start);
+        throw locateAtEnd(Buffer.concat(pendingChunks).toString(), error, start);
       }
       if (next.done === true) break;
       push(next.value);

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads the rows of a JSON Lines, JSON array or CSV file.
 
-import { csvParser } from "./csv.ts";
-import { ENCODINGS, type NamedEncoding, quoted } from "./encoding.ts";
+import { createCsvParser } from "./csv.ts";
+import { ENCODINGS, type NamedEncoding, quoteForMessage } from "./encoding.ts";
 import { decodeText, InputError, type InputSource, type TextPosition } from "./input.ts";
-import { describeTokenAt, type JsonObject, jsonParser, sourceOfMember } from "./json.ts";
-import { type LineNote, NonDataFilter } from "./non_data.ts";
-import { locateAtEnd, positionIn, recordsOf } from "./records.ts";
-import { columnOf, detectLayout, type TableHints, type TableLayout } from "./table_layout.ts";
+import { createJsonParser, describeTokenAt, type JsonObject, sourceOfMember } from "./json.ts";
+import { type LineDiagnostic, NonDataFilter } from "./non_data.ts";
+import { locateAtEnd, parseRecords, positionIn } from "./records.ts";
+import { detectLayout, findColumnIndex, type TableHints, type TableLayout } from "./table_layout.ts";
 
 export type FileFormat = "json" | "csv";
 
@@ -19,9 +19,9 @@ export interface FileHints extends TableHints {
   /** Keep rows whose cells are all empty. In an export, such a row is the empty key with an empty value. */
   readonly keepsEmptyRows?: boolean | undefined;
   /** Called for table lines that may not be data. If unset, every line is treated as a row. */
-  readonly onNote?: ((note: LineNote) => void) | undefined;
+  readonly onDiagnostic?: ((diagnostic: LineDiagnostic) => void) | undefined;
   /** Called before the first row of a table. */
-  readonly onTable?: ((layout: TableLayout) => void) | undefined;
+  readonly onLayout?: ((layout: TableLayout) => void) | undefined;
 }
 
 export interface FileRow {
@@ -29,7 +29,7 @@ export interface FileRow {
   /** Whether the row is a JSON object, and so may come from a dump. */
   readonly isObject: boolean;
   /** The text of a column. Throws if it is missing or not a string. */
-  text(column: string, use: "key" | "value"): string;
+  text(column: string, role: "key" | "value"): string;
   /** The encoding that the row declares for a column, as dump lines do. */
   encodingOf(column: string): NamedEncoding | undefined;
   /** When the entry of a dump line expires, in Unix milliseconds. */
@@ -41,25 +41,25 @@ export interface FileRow {
 }
 
 /** Yields the rows of a file in batches. */
-export async function* rowsOf(
+export async function* readRows(
   source: InputSource,
   hints: FileHints,
 ): AsyncGenerator<readonly FileRow[], void, undefined> {
   const chunks = decodeText(source.read(), hints.encoding);
   try {
-    const { start, isWholeFile } = await readHead(chunks);
-    if ((hints.format ?? FORMATS[source.extension] ?? detectFormat(start)) === "json") {
-      for await (const objects of recordsOf(prependText(start, chunks), jsonParser())) {
+    const { sample, isWholeFile } = await readSample(chunks);
+    if ((hints.format ?? FORMATS[source.extension] ?? detectFormat(sample)) === "json") {
+      for await (const objects of parseRecords(prependText(sample, chunks), createJsonParser())) {
         yield objects.map(({ position, record }) => new ObjectRow(position, record));
       }
-    } else if (start.trim() !== "" || !isWholeFile) {
-      const layout = detectLayout(start, isWholeFile, hints);
-      hints.onTable?.(layout);
-      const table = new RowTable(layout);
-      const text = prependText(start.slice(layout.dataOffset), chunks);
-      const filter = hints.onNote && new NonDataFilter(layout, hints.onNote);
-      const parser = csvParser({ ...layout, skipsBom: filter !== undefined });
-      for await (const records of recordsOf(text, parser, positionIn(start, layout.dataOffset))) {
+    } else if (sample.trim() !== "" || !isWholeFile) {
+      const layout = detectLayout(sample, isWholeFile, hints);
+      hints.onLayout?.(layout);
+      const table = new TableColumns(layout);
+      const text = prependText(sample.slice(layout.dataOffset), chunks);
+      const filter = hints.onDiagnostic && new NonDataFilter(layout, hints.onDiagnostic);
+      const parser = createCsvParser({ ...layout, skipsBom: filter !== undefined });
+      for await (const records of parseRecords(text, parser, positionIn(sample, layout.dataOffset))) {
         // Spreadsheets export cleared rows as lines with only separators.
         yield records.filter(({ position, record }) =>
           (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
@@ -75,37 +75,39 @@ export async function* rowsOf(
 }
 
 /** Reads enough text to detect the header. */
-async function readHead(
+async function readSample(
   chunks: AsyncIterator<string, void>,
-): Promise<{ readonly start: string; readonly isWholeFile: boolean }> {
-  let start = "";
+): Promise<{ readonly sample: string; readonly isWholeFile: boolean }> {
+  let sample = "";
   try {
-    while (start.length < START_CHARACTERS || (start.length < HEADER_CHARACTERS && !/[\r\n]./s.test(start))) {
+    while (
+      sample.length < MIN_SAMPLE_LENGTH || (sample.length < MAX_SAMPLE_LENGTH && !/[\r\n]./s.test(sample))
+    ) {
       const { done, value } = await chunks.next();
-      if (done === true) return { start, isWholeFile: true };
-      start += value;
+      if (done === true) return { sample, isWholeFile: true };
+      sample += value;
     }
-    return { start, isWholeFile: false };
+    return { sample, isWholeFile: false };
   } catch (error) {
-    throw locateAtEnd(start, error);
+    throw locateAtEnd(sample, error);
   }
 }
 
 async function* prependText(
-  start: string,
+  sample: string,
   chunks: AsyncIterable<string>,
 ): AsyncGenerator<string, void, undefined> {
-  yield start;
+  yield sample;
   yield* chunks;
 }
 
 /**
- * Chooses JSON if the input starts like JSON or with one of the JSON parser's `COMMON_MISTAKES`, and CSV
+ * Chooses JSON if the input starts like JSON or with one of the JSON parser's `COMMON_ERRORS`, and CSV
  * otherwise.
  */
-function detectFormat(start: string): FileFormat {
-  const i = start.search(/\S/);
-  return i < 0 || /[{[]/.test(start.charAt(i)) || !/^"/.test(describeTokenAt(start, i)) ? "json" : "csv";
+function detectFormat(sample: string): FileFormat {
+  const i = sample.search(/\S/);
+  return i < 0 || /[{[]/.test(sample.charAt(i)) || !/^"/.test(describeTokenAt(sample, i)) ? "json" : "csv";
 }
 
 const FORMATS: Readonly<Record<string, FileFormat>> = {
@@ -127,17 +129,17 @@ class ObjectRow implements FileRow {
     this.#object = object;
   }
 
-  text(column: string, use: "key" | "value"): string {
+  text(column: string, role: "key" | "value"): string {
     const { members } = this.#object;
     const value = Object.hasOwn(members, column) ? members[column] : undefined;
     if (typeof value === "string") return value;
     // Accept an integer as a key. Reject other numbers, which have several representations, and numeric
     // values, which must be stored verbatim.
-    if (use === "key" && Number.isSafeInteger(value)) return String(value);
+    if (role === "key" && Number.isSafeInteger(value)) return String(value);
     if (value === undefined) throw new InputError(this.#missingColumnMessage(column), this.position);
     const source = sourceOfMember(this.#object, column);
-    if (use === "key" && /^-?\d+$/.test(source)) return source;
-    throw new InputError(describeWrongType(column, { value, source }, use), this.position);
+    if (role === "key" && /^-?\d+$/.test(source)) return source;
+    throw new InputError(describeWrongType(column, { value, source }, role), this.position);
   }
 
   encodingOf(column: string): NamedEncoding | undefined {
@@ -171,8 +173,8 @@ class ObjectRow implements FileRow {
   }
 
   hasDumpColumns(): boolean {
-    const { members, source, isItem } = this.#object;
-    return !isItem && source.startsWith('{"key":"') && source.includes('","value":"') &&
+    const { members, source, isArrayElement } = this.#object;
+    return !isArrayElement && source.startsWith('{"key":"') && source.includes('","value":"') &&
       Object.keys(members).every((name) => DUMP_MEMBERS.has(name));
   }
 
@@ -182,7 +184,7 @@ class ObjectRow implements FileRow {
 
   #missingColumnMessage(column: string): string {
     const names = Object.keys(this.#object.members);
-    const actual = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoted).join(", ");
+    const actual = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoteForMessage).join(", ");
     const expected = column === "key" || column === "value" ? '{"key": …, "value": …}' : `{"${column}": …}`;
     return `line ${this.position.line} is not ${expected}: "${column}" is missing, it has ${actual}`;
   }
@@ -191,16 +193,20 @@ class ObjectRow implements FileRow {
 function describeWrongType(
   column: string,
   { value, source }: { readonly value: unknown; readonly source: string },
-  use: "key" | "value",
+  role: "key" | "value",
 ): string {
-  const kind = value === null ? "null" : Array.isArray(value) ? "an array" : `${ARTICLES[typeof value]}`;
+  const kind = value === null
+    ? "null"
+    : Array.isArray(value)
+    ? "an array"
+    : `${TYPE_DESCRIPTIONS[typeof value]}`;
   const actual = value === null || source.length > 40 ? kind : `${kind}, ${source}`;
-  if (use === "key") return `"${column}" is ${actual}, expected a string or an integer`;
+  if (role === "key") return `"${column}" is ${actual}, expected a string or an integer`;
   const wholeRowHint = "to store whole rows as JSON, pass --key-column and omit --value-column";
   return `"${column}" is ${actual}, expected a string, as in "${column}": "…"; ${wholeRowHint}`;
 }
 
-const ARTICLES: Readonly<Record<string, string>> = {
+const TYPE_DESCRIPTIONS: Readonly<Record<string, string>> = {
   number: "a number",
   boolean: "a boolean",
   object: "an object",
@@ -215,7 +221,7 @@ const DUMP_MEMBERS: ReadonlySet<string> = new Set([
 ]);
 
 /** The column names of a table, shared by its rows. */
-class RowTable {
+class TableColumns {
   readonly #names: readonly string[];
   readonly #indexes = new Map<string, number>();
   readonly #jsonKeys: readonly string[];
@@ -232,7 +238,7 @@ class RowTable {
   indexOf(column: string): number {
     let index = this.#indexes.get(column);
     if (index === undefined) {
-      index = columnOf(this.#names, column) ?? -1;
+      index = findColumnIndex(this.#names, column) ?? -1;
       if (this.#names.indexOf(this.#names[index] ?? "", index + 1) >= 0) {
         throw new InputError(`two columns are called "${column}", expected one`);
       }
@@ -248,10 +254,10 @@ class RowTable {
     if (cells.length > length && cells.slice(length).every((cell) => cell === "")) {
       return cells.slice(0, length);
     }
-    const fence = cells[0]?.startsWith("```") === true ? ": it is the fence of a code block" : "";
-    const advice = cells.length > length ? "; a string with a separator in it needs quotes" : "";
+    const codeFenceHint = cells[0]?.startsWith("```") === true ? ": it is the fence of a code block" : "";
+    const hint = cells.length > length ? "; a string with a separator in it needs quotes" : "";
     throw new InputError(
-      `found ${cells.length} cells${fence}, expected ${length} as the columns${advice}`,
+      `found ${cells.length} cells${codeFenceHint}, expected ${length} as the columns${hint}`,
       position,
     );
   }
@@ -268,9 +274,9 @@ class TableRow implements FileRow {
   readonly position: TextPosition;
   readonly isObject = false;
   readonly #cells: readonly string[];
-  readonly #table: RowTable;
+  readonly #table: TableColumns;
 
-  constructor(position: TextPosition, cells: readonly string[], table: RowTable) {
+  constructor(position: TextPosition, cells: readonly string[], table: TableColumns) {
     this.position = position;
     this.#cells = cells;
     this.#table = table;
@@ -310,5 +316,5 @@ function minJsonLength(cell: string): number {
   return length;
 }
 
-const START_CHARACTERS = 1 << 16;
-const HEADER_CHARACTERS = 1 << 21;
+const MIN_SAMPLE_LENGTH = 1 << 16;
+const MAX_SAMPLE_LENGTH = 1 << 21;

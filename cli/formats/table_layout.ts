@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Detects the layout of a CSV file: its separator and its header line.
 
-import { type CsvDialect, type CsvRow, isBlank, rowAt } from "./csv.ts";
-import { quoted } from "./encoding.ts";
+import { type CsvDialect, type CsvRow, isBlank, parseRowAt } from "./csv.ts";
+import { quoteForMessage } from "./encoding.ts";
 import { InputError } from "./input.ts";
 import { locateError, ParseError, positionIn } from "./records.ts";
 
@@ -11,7 +11,7 @@ export interface TableHints {
   readonly separator?: string | undefined;
   readonly isUnquoted?: boolean | undefined;
   /** The file has no header, and the columns are named 1, 2, 3, etc. */
-  readonly isHeadless?: boolean | undefined;
+  readonly isHeaderless?: boolean | undefined;
   /** The line number of the header; detected by default. */
   readonly headerLine?: number | undefined;
 }
@@ -21,9 +21,9 @@ export interface TableLayout extends CsvDialect {
   /** Undefined without a header. */
   readonly headerLine: number | undefined;
   /** The rows above the header. */
-  readonly titles?: readonly (readonly string[])[] | undefined;
+  readonly preambleRows?: readonly (readonly string[])[] | undefined;
   /** Whether a header cell has trailing spaces. */
-  readonly isPadded?: boolean | undefined;
+  readonly hasPaddedHeader?: boolean | undefined;
   /** A later line could also be the header, but is more likely data. */
   readonly isHeaderUncertain?: boolean | undefined;
   /** The offset of the first data row. */
@@ -37,50 +37,52 @@ export interface TableLayout extends CsvDialect {
  * instead of guessing by frequency. Throws if another line is equally likely to be the header. `isWholeFile`
  * means that `start` is the entire file.
  */
-export function detectLayout(start: string, isWholeFile: boolean, hints: TableHints): TableLayout {
+export function detectLayout(sample: string, isWholeFile: boolean, hints: TableHints): TableLayout {
   // Excel's `sep=` directive, which declares the separator.
-  const [directive = "", declaredSeparator] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(start) ?? [];
-  const from = hints.headerLine === undefined ? directive.length : offsetOfLine(start, hints.headerLine);
+  const [directive = "", declaredSeparator] = /^"?sep=([^"\r\n])"?(?:\r\n?|\n)/i.exec(sample) ?? [];
+  const startOffset = hints.headerLine === undefined
+    ? directive.length
+    : offsetOfLine(sample, hints.headerLine);
   const candidates = Array.from(
     hints.separator ?? declaredSeparator ?? SEPARATORS,
-    (separator): Candidate => {
+    (separator): DialectCandidate => {
       const dialect = { separator, isUnquoted: hints.isUnquoted };
-      const rows = firstRows(start, from, { dialect, isEof: isWholeFile });
+      const rows = firstRows(sample, startOffset, { dialect, isEof: isWholeFile });
       return { dialect, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
     },
   );
-  if (!isWholeFile && hints.isHeadless !== true && candidates.every(({ rows }) => rows.length === 0)) {
+  if (!isWholeFile && hints.isHeaderless !== true && candidates.every(({ rows }) => rows.length === 0)) {
     throw new InputError(
       `the first row is longer than ${
-        start.length - from
+        sample.length - startOffset
       } characters, too long for a header: is a quote left open?`,
-      positionIn(start, from),
+      positionIn(sample, startOffset),
     );
   }
-  if (hints.isHeadless === true) {
-    return { ...detectHeaderlessLayout(candidates, hints), headerLine: undefined, dataOffset: from };
+  if (hints.isHeaderless === true) {
+    return { ...detectHeaderlessLayout(candidates, hints), headerLine: undefined, dataOffset: startOffset };
   }
   const { columns } = hints;
-  const widest = widestOf(candidates);
+  const widest = widestCandidate(candidates);
   // Without required columns, use the separator that yields the most cells.
   const searchedCandidates = columns.length === 0
     ? [{ ...widest, rows: widest.rows.slice(0, 1) }]
     : candidates;
   const [header, ...otherMatches] = searchedCandidates.flatMap(({ dialect, rows }) =>
-    rows.filter(({ cells }) => columns.every((name) => columnOf(cells, name) !== undefined))
+    rows.filter(({ cells }) => columns.every((name) => findColumnIndex(cells, name) !== undefined))
       .map((row) => ({ ...row, dialect, above: rows.filter(({ line }) => line < row.line) }))
   ).sort((a, b) => a.line - b.line);
-  const first = header ?? widest.rows[0];
-  if (first?.parseError !== undefined) throw locateError(start, first.parseError);
-  const names = trimTrailingEmpty(first?.cells ?? []);
-  const requested = columns.map(quoted).join(" and ");
+  const firstRow = header ?? widest.rows[0];
+  if (firstRow?.parseError !== undefined) throw locateError(sample, firstRow.parseError);
+  const names = trimTrailingEmpty(firstRow?.cells ?? []);
+  const requested = columns.map(quoteForMessage).join(" and ");
   if (header === undefined) {
     throw new InputError(
       `found the columns ${
         formatNames(names)
       }, expected ${requested}: select columns with --key-column and ` +
         "--value-column, or --no-header if the first line is data",
-      { line: first?.line ?? 1, column: 1 },
+      { line: firstRow?.line ?? 1, column: 1 },
     );
   }
   // A line with exactly the required columns is the header. Otherwise later matches are candidates too,
@@ -89,20 +91,20 @@ export function detectLayout(start: string, isWholeFile: boolean, hints: TableHi
   const laterMatches = isExact
     ? []
     : otherMatches.filter(({ line, cells }) => line > header.line && cells.length >= names.length);
-  const headerLike = laterMatches.filter(({ cells }) =>
+  const headerCandidates = laterMatches.filter(({ cells }) =>
     columns.every((name) => cells.includes(name)) && cells.every(isNameLike)
   );
   // The match may be a caption such as "Sorted by,id". A caption starts with a label, and the real header
   // follows it directly or after a blank line.
-  const mayBeLabel = !columns.includes(names[0] ?? "") &&
+  const mayBeCaption = !columns.includes(names[0] ?? "") &&
     (names.length <= 2 || /(?::| by)$/i.test(names[0] ?? ""));
   const otherHeader = header.above.find(({ cells }) => trimTrailingEmpty(cells).length >= names.length) ??
     laterMatches.find(({ dialect, cells }) =>
       (dialect === header.dialect || names.length === 1) && trimTrailingEmpty(cells).length > names.length
     ) ??
-    headerLike.find(({ line, above }) => {
-      const previous = above.at(-1)?.line ?? 0;
-      return mayBeLabel && (previous === header.line || previous < line - 1);
+    headerCandidates.find(({ line, above: precedingRows }) => {
+      const previous = precedingRows.at(-1)?.line ?? 0;
+      return mayBeCaption && (previous === header.line || previous < line - 1);
     });
   if (otherHeader !== undefined) {
     throw new InputError(
@@ -113,7 +115,7 @@ export function detectLayout(start: string, isWholeFile: boolean, hints: TableHi
       { line: header.line, column: 1 },
     );
   }
-  const { dialect, cells, line, next } = header;
+  const { dialect, cells, line, nextOffset } = header;
   const skipInitialSpace = header.skipInitialSpace ??
     (cells.length > 1 && cells.slice(1).every((name) => name.startsWith(" ")));
   return {
@@ -121,23 +123,23 @@ export function detectLayout(start: string, isWholeFile: boolean, hints: TableHi
     skipInitialSpace,
     names,
     headerLine: line,
-    titles: header.above.map((row) => row.cells).filter(([first = ""]) => /\p{L}/u.test(first)),
-    isPadded: cells.some((name) => name.endsWith(" ")),
-    isHeaderUncertain: mayBeLabel && headerLike.length > 0,
-    dataOffset: next,
+    preambleRows: header.above.map((row) => row.cells).filter(([firstRow = ""]) => /\p{L}/u.test(firstRow)),
+    hasPaddedHeader: cells.some((name) => name.endsWith(" ")),
+    isHeaderUncertain: mayBeCaption && headerCandidates.length > 0,
+    dataOffset: nextOffset,
   };
 }
 
 /** Returns the index of a column by exact name, or else ignoring case and surrounding spaces. */
-export function columnOf(names: readonly string[], name: string): number | undefined {
-  const exact = names.indexOf(name);
-  if (exact >= 0) return exact;
+export function findColumnIndex(names: readonly string[], name: string): number | undefined {
+  const exactIndex = names.indexOf(name);
+  if (exactIndex >= 0) return exactIndex;
   const normalizedName = name.trim().toLowerCase();
-  const looseIndex = names.findIndex((item) => item.trim().toLowerCase() === normalizedName);
-  return looseIndex < 0 ? undefined : looseIndex;
+  const caseInsensitiveIndex = names.findIndex((item) => item.trim().toLowerCase() === normalizedName);
+  return caseInsensitiveIndex < 0 ? undefined : caseInsensitiveIndex;
 }
 
-interface Candidate {
+interface DialectCandidate {
   readonly dialect: CsvDialect;
   readonly rows: readonly (LenientRow & { readonly line: number })[];
 }
@@ -149,7 +151,7 @@ interface LenientRow extends CsvRow {
   readonly parseError?: ParseError;
 }
 
-type RowOptions = Parameters<typeof rowAt>[2];
+type RowOptions = Parameters<typeof parseRowAt>[2];
 
 function offsetOfLine(text: string, requested: number): number {
   let line = 0;
@@ -159,13 +161,13 @@ function offsetOfLine(text: string, requested: number): number {
   throw new InputError(`--header-line is ${requested}, but only lines 1 to ${line} can be the header`);
 }
 
-function firstRows(text: string, from: number, options: RowOptions): Candidate["rows"] {
-  const rows: Candidate["rows"][number][] = [];
-  for (let pos = from; pos < text.length && rows.length < HEADER_ROWS;) {
+function firstRows(text: string, startOffset: number, options: RowOptions): DialectCandidate["rows"] {
+  const rows: DialectCandidate["rows"][number][] = [];
+  for (let pos = startOffset; pos < text.length && rows.length < MAX_HEADER_SEARCH_ROWS;) {
     const row = parseRowLeniently(text, pos, options);
     if (row === undefined) break;
     if (!isBlank(row.cells)) rows.push({ ...row, line: positionIn(text, pos).line });
-    pos = row.next;
+    pos = row.nextOffset;
   }
   return rows;
 }
@@ -175,9 +177,9 @@ function parseRowLeniently(
   pos: number,
   { dialect, isEof }: RowOptions,
 ): LenientRow | undefined {
-  const attempt = (change: Partial<CsvDialect>): CsvRow | ParseError | undefined => {
+  const attempt = (overrides: Partial<CsvDialect>): CsvRow | ParseError | undefined => {
     try {
-      return rowAt(text, pos, { dialect: { ...dialect, ...change }, isEof });
+      return parseRowAt(text, pos, { dialect: { ...dialect, ...overrides }, isEof });
     } catch (error) {
       if (error instanceof ParseError) return error;
       throw error;
@@ -191,22 +193,22 @@ function parseRowLeniently(
   }
   const line = attempt({ isUnquoted: true });
   return line instanceof ParseError
-    ? { cells: [], next: text.length, parseError }
+    ? { cells: [], nextOffset: text.length, parseError }
     : line && { ...line, parseError };
 }
 
 /** Without a header, chooses the separator that gives every row the same number of cells. */
 function detectHeaderlessLayout(
-  candidates: readonly Candidate[],
+  candidates: readonly DialectCandidate[],
   { columns }: TableHints,
 ): CsvDialect & Pick<TableLayout, "names"> {
-  const widths = ({ rows }: Candidate): number[] =>
+  const widths = ({ rows }: DialectCandidate): number[] =>
     rows.filter(({ parseError }) => parseError === undefined).map(({ cells }) => cells.length);
   const splittingCandidates = candidates.filter((item) => widths(item).some((width) => width > 1));
   const uniformCandidates = splittingCandidates.filter((item) => new Set(widths(item)).size === 1);
   // If no separator gives rows of equal width, use one that splits them; the parser then reports the first
   // mismatched row.
-  const [best = widestOf(candidates), alternative] = uniformCandidates.length > 0
+  const [best = widestCandidate(candidates), alternative] = uniformCandidates.length > 0
     ? uniformCandidates
     : splittingCandidates;
   const position = { line: best.rows[0]?.line ?? 1, column: 1 };
@@ -225,8 +227,8 @@ function detectHeaderlessLayout(
   return { ...best.dialect, names: Array.from({ length: count }, (_, pos) => String(pos + 1)) };
 }
 
-function widestOf(candidates: readonly Candidate[]): Candidate {
-  const width = ({ rows }: Candidate): number =>
+function widestCandidate(candidates: readonly DialectCandidate[]): DialectCandidate {
+  const width = ({ rows }: DialectCandidate): number =>
     Math.max(0, ...rows.map(({ cells, parseError }) => parseError === undefined ? cells.length : 0));
   return candidates.reduce((widest, item) => (width(item) > width(widest) ? item : widest));
 }
@@ -242,9 +244,9 @@ function trimTrailingEmpty(names: readonly string[]): string[] {
 }
 
 function formatNames(names: readonly string[]): string {
-  const text = names.slice(0, 100).map(quoted).join(", ");
+  const text = names.slice(0, 100).map(quoteForMessage).join(", ");
   return text.length <= 200 ? text : `${text.slice(0, 200)}…`;
 }
 
 const SEPARATORS = ",;\t|";
-const HEADER_ROWS = 20;
+const MAX_HEADER_SEARCH_ROWS = 20;

@@ -3,15 +3,15 @@
 import process from "node:process";
 
 /** The exit code for SIGINT (128 + 2). */
-export const INTERRUPTED = 130;
+export const EXIT_SIGINT = 130;
 
-const TERMINATED = 143;
+const EXIT_SIGTERM = 143;
 
 /** The command was stopped by SIGINT or SIGTERM. */
 export class InterruptedError extends Error {
   readonly exitCode: number;
 
-  constructor(message: string, exitCode: number = INTERRUPTED) {
+  constructor(message: string, exitCode: number = EXIT_SIGINT) {
     super(message);
     this.exitCode = exitCode;
   }
@@ -20,10 +20,10 @@ export class InterruptedError extends Error {
 /** Runs `work` with a signal that SIGINT aborts. `state` is appended to the error message. */
 export async function withInterrupt<T>(
   work: (signal: AbortSignal) => Promise<T>,
-  state?: string,
+  detail?: string,
 ): Promise<T> {
   const controller = new AbortController();
-  const message = state === undefined ? "stopped" : `stopped: ${state}`;
+  const message = detail === undefined ? "stopped" : `stopped: ${detail}`;
   const stop = (): void => controller.abort(new InterruptedError(message));
   process.once("SIGINT", stop);
   try {
@@ -36,7 +36,7 @@ export async function withInterrupt<T>(
 /** Like {@linkcode withInterrupt}, for jobs that also save a checkpoint on SIGTERM. */
 export async function withShutdown<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const controller = new AbortController();
-  const stop = (): void => controller.abort(new InterruptedError("stopped", TERMINATED));
+  const stop = (): void => controller.abort(new InterruptedError("stopped", EXIT_SIGTERM));
   process.once("SIGTERM", stop);
   try {
     return await withInterrupt((signal) => work(AbortSignal.any([signal, controller.signal])));
@@ -46,7 +46,7 @@ export async function withShutdown<T>(work: (signal: AbortSignal) => Promise<T>)
 }
 
 /** Resolves with the name of the first SIGINT or SIGTERM received. */
-export function stopSignal(): Promise<string> {
+export function waitForStopSignal(): Promise<string> {
   return new Promise((resolve) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve(signal));
   });

@@ -3,11 +3,11 @@
 import type { ClientEvent } from "../../mod.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
 import { throttleMessages } from "../../src/async/time/throttle_messages.ts";
-import { printable } from "../formats/encoding.ts";
+import { escapeUnprintable } from "../formats/encoding.ts";
 
 /** Prints a warning to standard error. */
 export function warn(message: string): void {
-  console.error(`tikv: warning: ${printable(message)}`);
+  console.error(`tikv: warning: ${escapeUnprintable(message)}`);
 }
 
 /** Returns a function that prints each distinct warning at most once a minute. */
@@ -34,7 +34,7 @@ export function createConnectionLog(): (event: ClientEvent) => void {
       event.type === "connection" && event.state === "ready" && failedAddresses.delete(event.address)
     ) {
       const outage = event.outageMs === undefined ? "" : ` after ${(event.outageMs / 1000).toFixed(1)} s`;
-      console.error(`tikv: connected to ${printable(event.address)} again${outage}`);
+      console.error(`tikv: connected to ${escapeUnprintable(event.address)} again${outage}`);
     }
   };
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import process from "node:process";
-import { printable } from "../formats/encoding.ts";
+import { escapeUnprintable } from "../formats/encoding.ts";
 
 /** Writes a string and a newline. The CLI awaits the result, which applies backpressure. */
 export type Print = (text: string) => Promise<void>;
@@ -31,12 +31,14 @@ export function printToStdout(text: string): Promise<void> {
 export type Cell = string | number | bigint | undefined;
 
 /** Formats a table with aligned columns; numbers are right-aligned. */
-export function table(head: readonly string[], rows: readonly (readonly Cell[])[]): string {
-  const cells = rows.map((row) => row.map((cell) => (cell === undefined ? "-" : printable(String(cell)))));
-  const widths = head.map((title, i) =>
-    cells.reduce((width, row) => Math.max(width, row[i]?.length ?? 0), title.length)
+export function formatTable(headers: readonly string[], rows: readonly (readonly Cell[])[]): string {
+  const cells = rows.map((row) =>
+    row.map((cell) => (cell === undefined ? "-" : escapeUnprintable(String(cell))))
   );
-  const isNumber = head.map((_, i) =>
+  const widths = headers.map((header, i) =>
+    cells.reduce((width, row) => Math.max(width, row[i]?.length ?? 0), header.length)
+  );
+  const isNumber = headers.map((_, i) =>
     rows.some((row) => typeof row[i] === "number" || typeof row[i] === "bigint")
   );
   const formatRow = (row: readonly string[]): string =>
@@ -45,13 +47,14 @@ export function table(head: readonly string[], rows: readonly (readonly Cell[])[
       i,
     ) => (isNumber[i] === true ? cell.padStart(widths[i] ?? 0) : cell.padEnd(widths[i] ?? 0)))
       .join("  ").trimEnd();
-  return [formatRow(head), formatRow(widths.map((width) => "─".repeat(width))), ...cells.map(formatRow)].join(
-    "\n",
-  );
+  return [formatRow(headers), formatRow(widths.map((width) => "─".repeat(width))), ...cells.map(formatRow)]
+    .join(
+      "\n",
+    );
 }
 
 /** Serializes bigints as strings, so that no JSON parser rounds them. */
-export function json(value: unknown): string {
+export function formatJson(value: unknown): string {
   return JSON.stringify(value, (_, field: unknown) => (typeof field === "bigint" ? field.toString() : field))
     // JSON allows these control characters unescaped, and terminals interpret them.
     .replace(/[\u007f-\u009f]/g, (character) => `\\u00${character.charCodeAt(0).toString(16)}`);

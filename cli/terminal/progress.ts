@@ -3,9 +3,9 @@
 import process from "node:process";
 import type { InputSource } from "../formats/input.ts";
 
-const REDRAW_MS = 100;
+const REDRAW_INTERVAL_MS = 100;
 /** The interval between progress lines when stderr is not a terminal. */
-const LOG_MS = 10_000;
+const LOG_INTERVAL_MS = 10_000;
 
 /** A status line on standard error: redrawn in a terminal, appended periodically otherwise. */
 export class StatusLine {
@@ -15,7 +15,7 @@ export class StatusLine {
   /** Shows the text, rate-limited. If `text` is a function, it is called only when the line is drawn. */
   show(text: string | (() => string)): void {
     const now = performance.now();
-    if (now - this.#renderedAt < (this.#isTerminal ? REDRAW_MS : LOG_MS)) return;
+    if (now - this.#renderedAt < (this.#isTerminal ? REDRAW_INTERVAL_MS : LOG_INTERVAL_MS)) return;
     this.#renderedAt = now;
     const message = typeof text === "string" ? text : text();
     process.stderr.write(this.#isTerminal ? `\r\x1b[2K${message}` : `${message}\n`);
@@ -41,7 +41,7 @@ export class Progress {
 
   /** Wraps a source to count the bytes read. */
   track(source: InputSource): InputSource {
-    this.#totalBytes = source.bytes;
+    this.#totalBytes = source.sizeBytes;
     const count = (bytes: number): void => void (this.#readBytes += bytes);
     return {
       ...source,
@@ -70,6 +70,6 @@ export class Progress {
 }
 
 /** For example `12.5 MB`. */
-export function megabytes(bytes: number): string {
+export function formatMegabytes(bytes: number): string {
   return `${(bytes / 1e6).toFixed(1)} MB`;
 }

@@ -36,14 +36,13 @@ export async function writeAt(handle: FileHandle, bytes: Uint8Array, offset: num
 export async function replaceFile(
   path: string,
   content: string | Uint8Array,
-  { temporary = `${path}.new`, syncsDirectory = false }: { temporary?: string; syncsDirectory?: boolean } =
-    {},
+  { tempPath = `${path}.new`, syncsDirectory = false }: { tempPath?: string; syncsDirectory?: boolean } = {},
 ): Promise<void> {
   try {
-    await writeFile(temporary, content, { flush: true });
-    await (syncsDirectory ? renameDurably : rename)(temporary, path);
+    await writeFile(tempPath, content, { flush: true });
+    await (syncsDirectory ? renameDurably : rename)(tempPath, path);
   } catch (error) {
-    await rm(temporary, { force: true });
+    await rm(tempPath, { force: true });
     throw error;
   }
 }

@@ -35,9 +35,9 @@ export async function commitWrites(client: Client, writes: readonly KeyWrite[]):
 export async function* commitPages(
   client: Client,
   pages: AsyncIterable<readonly KeyWrite[]>,
-  { skipped = 0, signal }: { readonly skipped?: number | undefined; readonly signal: AbortSignal },
+  { skippedRows = 0, signal }: { readonly skippedRows?: number | undefined; readonly signal: AbortSignal },
 ): AsyncGenerator<number, void, undefined> {
-  for await (const chunks of roundsOf(pages, skipped)) {
+  for await (const chunks of groupIntoRounds(pages, skippedRows)) {
     signal.throwIfAborted();
     // Wait for every transaction, so that none commits after the failure is reported.
     const results = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
@@ -48,7 +48,10 @@ export async function* commitPages(
 }
 
 /** Splits a page into chunks. A chunk ends as soon as its size reaches `maxBytes`. */
-export function* chunksOf(page: readonly Entry[], maxBytes: number): Generator<readonly Entry[], void> {
+export function* splitIntoChunks(
+  page: readonly Entry[],
+  maxBytes: number,
+): Generator<readonly Entry[], void> {
   let [start, bytes] = [0, 0];
   for (const [i, { key, value }] of page.entries()) {
     bytes += key.length + value.length;
@@ -59,11 +62,11 @@ export function* chunksOf(page: readonly Entry[], maxBytes: number): Generator<r
 }
 
 /** Groups writes into rounds of concurrent transactions. */
-async function* roundsOf(
+async function* groupIntoRounds(
   pages: AsyncIterable<readonly KeyWrite[]>,
-  skipped: number,
+  skippedRows: number,
 ): AsyncGenerator<readonly (readonly KeyWrite[])[], void, undefined> {
-  let rowsToSkip = skipped;
+  let rowsToSkip = skippedRows;
   let chunks: KeyWrite[][] = [];
   let chunk: KeyWrite[] = [];
   let bytes = 0;

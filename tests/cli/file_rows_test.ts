@@ -5,11 +5,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
-import { type CsvDialect, csvParser } from "../../cli/formats/csv.ts";
+import { createCsvParser, type CsvDialect } from "../../cli/formats/csv.ts";
 import { decodeText, InputError, type InputSource } from "../../cli/formats/input.ts";
-import { findJsonError, jsonParser } from "../../cli/formats/json.ts";
-import { type RecordParser, recordsOf } from "../../cli/formats/records.ts";
-import { type FileHints, rowsOf } from "../../cli/formats/rows.ts";
+import { createJsonParser, findJsonError } from "../../cli/formats/json.ts";
+import { parseRecords, type RecordParser } from "../../cli/formats/records.ts";
+import { type FileHints, readRows } from "../../cli/formats/rows.ts";
 
 async function* yieldEach<T>(...list: readonly T[]): AsyncGenerator<T, void, undefined> {
   for (const piece of list) yield await Promise.resolve(piece);
@@ -86,7 +86,7 @@ test("decodeText() reports a ZIP archive and truncated gzip data", async () => {
 });
 
 async function rows(text: string, dialect: Partial<CsvDialect> = {}): Promise<(readonly string[])[]> {
-  const items = await collect(recordsOf(yieldEach(text), csvParser({ separator: ",", ...dialect })));
+  const items = await collect(parseRecords(yieldEach(text), createCsvParser({ separator: ",", ...dialect })));
   return items.map(({ record }) => record);
 }
 
@@ -116,7 +116,9 @@ test("csvParser() reports the line and column of malformed quoting", async () =>
 });
 
 async function objects(text: string): Promise<string[]> {
-  return (await collect(recordsOf(yieldEach(text), jsonParser()))).map(({ record }) => record.source);
+  return (await collect(parseRecords(yieldEach(text), createJsonParser()))).map(({ record }) =>
+    record.source
+  );
 }
 
 test("jsonParser() reads JSON Lines, multi-line objects and arrays", async () => {
@@ -185,26 +187,30 @@ test("recordsOf() yields the same records and positions for every chunk size", a
   const csv = 'id,text\r\n1,"a ""b""\r\n, c"\r\n\r\n2,d\r3,""\n4,e';
   const json = '[{"key":"a\\"","value":"}"},\r\n {"key":"b"}\r]\r\n';
   async function check<T>(text: string, parser: () => RecordParser<T>): Promise<void> {
-    const input = await collect(recordsOf(yieldEach(text), parser()));
+    const input = await collect(parseRecords(yieldEach(text), parser()));
     assert.notEqual(input.length, 0);
     for (let size = 1; size < text.length; size++) {
-      assert.deepEqual(await collect(recordsOf(chunked(text, size), parser())), input, `pieces of ${size}`);
+      assert.deepEqual(
+        await collect(parseRecords(chunked(text, size), parser())),
+        input,
+        `pieces of ${size}`,
+      );
     }
   }
-  await check(csv, () => csvParser({ separator: "," }));
-  await check(json, jsonParser);
+  await check(csv, () => createCsvParser({ separator: "," }));
+  await check(json, createJsonParser);
 });
 
 function sourceWith(text: string, extension = ""): InputSource {
   const bytes = new TextEncoder().encode(text);
-  return { name: "the text", extension, bytes: bytes.length, read: () => yieldEach(bytes) };
+  return { name: "the text", extension, sizeBytes: bytes.length, read: () => yieldEach(bytes) };
 }
 
 async function table(
   text: string,
   hints: Partial<FileHints> & { readonly columns: readonly string[] },
 ): Promise<string[][]> {
-  const items = await collect(rowsOf(sourceWith(text, "csv"), hints));
+  const items = await collect(readRows(sourceWith(text, "csv"), hints));
   return items.map((row) => hints.columns.map((column) => row.text(column, "value")));
 }
 
@@ -225,7 +231,7 @@ test("rowsOf() detects the separator and skips titles above the header", async (
   ) {
     assert.deepEqual(await table(text, { columns }), want, text);
   }
-  assert.deepEqual(await table('1;Ada\n2;"Grace, H."', { columns: ["1", "2"], isHeadless: true }), want);
+  assert.deepEqual(await table('1;Ada\n2;"Grace, H."', { columns: ["1", "2"], isHeaderless: true }), want);
 });
 
 test("rowsOf() rejects a missing column, a wrong cell count and an ambiguous separator", async () => {
@@ -237,15 +243,15 @@ test("rowsOf() rejects a missing column, a wrong cell count and an ambiguous sep
     position: { line: 2, column: 1 },
   });
   await assert.rejects(
-    table("1,a;b\n2,c;d\n", { columns: ["1"], isHeadless: true }),
+    table("1,a;b\n2,c;d\n", { columns: ["1"], isHeaderless: true }),
     /more than one separator/,
   );
 });
 
 test("toJson() preserves JSON number literals and the column order of a table", async () => {
   const source = '{"id": 12345678901234567890, "b": 1.0}';
-  const [object] = await collect(rowsOf(sourceWith(source), { columns: ["id"] }));
+  const [object] = await collect(readRows(sourceWith(source), { columns: ["id"] }));
   assert.equal(object?.toJson(), source);
-  const [row] = await collect(rowsOf(sourceWith('b,1,__proto__\n"""x""",é,\n', "csv"), { columns: ["b"] }));
+  const [row] = await collect(readRows(sourceWith('b,1,__proto__\n"""x""",é,\n', "csv"), { columns: ["b"] }));
   assert.equal(row?.toJson(), '{"b":"\\"x\\"","1":"é","__proto__":""}');
 });

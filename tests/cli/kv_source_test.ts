@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { InputError } from "../../cli/formats/input.ts";
-import { entriesOfServer } from "../../cli/commands/import_kv.ts";
+import { fetchServerEntries } from "../../cli/commands/import_kv.ts";
 
 test("entriesOfServer() rejects a server that does not implement KV Connect", async () => {
   const bodies = ["<html>", "{}", '{"endpoints":[]}'];
@@ -13,7 +13,7 @@ test("entriesOfServer() rejects a server that does not implement KV Connect", as
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   while (bodies.length > 0) {
-    await assert.rejects(entriesOfServer(url, "a-long-secret").next(), (error) => {
+    await assert.rejects(fetchServerEntries(url, "a-long-secret").next(), (error) => {
       assert.ok(error instanceof InputError);
       assert.match(error.message, /not as a KV Connect server/);
       return true;

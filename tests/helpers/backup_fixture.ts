@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { findBackup, readBackup } from "../../cli/backup/catalog.ts";
 import type { Manifest } from "../../cli/backup/manifest.ts";
-import { windowsOf } from "../../cli/backup/windows.ts";
+import { restorableWindows } from "../../cli/backup/windows.ts";
 import { type Client, connect, Rpc, type Timestamp } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
@@ -89,7 +89,7 @@ export async function untilRestorable(
   await poll(`the backup reaches ${ts}`, async () => {
     if (!cli.isRunning) throw new Error(`The backup exited with ${await cli.exited}: ${cli.output}`);
     const manifest = (await findBackup(directory))?.manifest;
-    return manifest !== undefined && windowsOf(manifest).some(({ toTs }) => toTs >= ts);
+    return manifest !== undefined && restorableWindows(manifest).some(({ toTs }) => toTs >= ts);
   }, limitMs);
 }
 

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import net, { type AddressInfo, type Socket } from "node:net";
 import { test } from "node:test";
-import { RelayRoutes } from "../../cli/commands/relay.ts";
+import { RelayAllowList } from "../../cli/commands/relay.ts";
 import { connect, type ConnectOptions } from "../../mod.ts";
 import { nextTurn } from "../../src/async/time/clock.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
@@ -173,7 +173,7 @@ test("the relay's allowlist tracks store address changes, and includes seed addr
   await using pd = await Pd.connect(cluster.pdAddresses);
   await using balancer = await startServer();
   const options = { seeds: [balancer.address], isTls: false, addressMap: new Map(), warn: assert.fail };
-  const routes = new RelayRoutes(pd, options);
+  const routes = new RelayAllowList(pd, options);
   const [before = assert.fail()] = await pd.stores();
   assert.deepEqual(await routes.route(before.address), parseAddress(before.address));
   await cluster.readdressStore(before.id);

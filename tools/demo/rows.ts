@@ -4,8 +4,8 @@
 import { readdir, stat } from "node:fs/promises";
 import { basename, join, relative, sep } from "node:path";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
-import { rowAt } from "../../cli/formats/csv.ts";
-import { decodeText, InputError, type InputSource, sourceOf } from "../../cli/formats/input.ts";
+import { parseRowAt } from "../../cli/formats/csv.ts";
+import { decodeText, InputError, type InputSource, openSource } from "../../cli/formats/input.ts";
 import { findJsonError } from "../../cli/formats/json.ts";
 import { locateError, ParseError } from "../../cli/formats/records.ts";
 import { detectLayout } from "../../cli/formats/table_layout.ts";
@@ -29,7 +29,7 @@ export async function rowsOf(path: string): Promise<Row[]> {
   const files = isFolder ? await listFiles(path) : [path];
   const rows: Row[] = [];
   for (const file of files) {
-    const source = await sourceOf(file);
+    const source = await openSource(file);
     try {
       rows.push(
         ...await rowsOfFile(isFolder ? relative(path, file).replaceAll(sep, "/") : basename(file), source),
@@ -99,7 +99,7 @@ function recordsIn(text: string): Span[] {
   const spans: Span[] = [];
   try {
     for (let start = 0; start < text.length;) {
-      const next = rowAt(text, start, options)?.next ?? text.length;
+      const next = parseRowAt(text, start, options)?.nextOffset ?? text.length;
       spans.push([start, next]);
       start = next;
     }

@@ -2,9 +2,9 @@
 // Generates the CLI reference page from the command declarations.
 
 import { join } from "node:path";
-import { GLOBAL_OPTIONS, type Options } from "../../cli/args/command.ts";
+import { GLOBAL_OPTIONS, type OptionSpecs } from "../../cli/args/command.ts";
 import { COMMANDS } from "../../cli/commands.ts";
-import { EXIT_CODES, usageOf } from "../../cli/args/help.ts";
+import { EXIT_CODES, formatUsage } from "../../cli/args/help.ts";
 import { ROOT } from "../runtimes.ts";
 
 export const CLI_REFERENCE: string = join(ROOT, "docs/reference/command-reference.md");
@@ -19,7 +19,7 @@ export function cliReference(): string {
     ...optionTable(GLOBAL_OPTIONS),
     ...Object.entries(COMMANDS).flatMap(([name, command]) => [
       `## tikv ${name}`,
-      `\`${usageOf(name, command)}\``,
+      `\`${formatUsage(name, command)}\``,
       prose(`${command.summary}. ${command.details ?? ""}`.trim()),
       ...optionTable(command.options),
       ["```sh", ...command.examples.map((example) => `tikv ${example}`), "```"].join("\n"),
@@ -30,7 +30,7 @@ export function cliReference(): string {
   return `${blocks.join("\n\n")}\n`;
 }
 
-function optionTable(options: Options): string[] {
+function optionTable(options: OptionSpecs): string[] {
   const rows = Object.entries(options).map((
     [syntax, text],
   ) => [`\`--${syntax.replaceAll("|", "\\|")}\``, prose(text)]);

@@ -19,7 +19,7 @@ export interface CheckContext {
   readonly hasEarlierFailures: boolean;
 }
 
-interface ErrorFacts extends CheckContext {
+interface ErrorContext extends CheckContext {
   readonly kind: TikvError["kind"] | undefined;
   /** The error code of the runtime or OpenSSL. */
   readonly code: string;
@@ -29,15 +29,15 @@ interface ErrorFacts extends CheckContext {
   readonly backoffReasons: readonly string[];
 }
 
-export function adviceOf(error: unknown, context: CheckContext): string | undefined {
-  const facts: ErrorFacts = {
+export function findHint(error: unknown, context: CheckContext): string | undefined {
+  const errorContext: ErrorContext = {
     ...context,
     kind: TikvError.is(error) ? error.kind : undefined,
     code: codeOf(error) ?? "",
     isUnknownService: hasCause(error, isUnimplemented),
     backoffReasons: TikvError.is(error) ? (error.context.waits ?? []).map(({ reason }) => reason) : [],
   };
-  return ADVICE.find(({ matches }) => matches(facts))?.advice;
+  return HINT_RULES.find(({ matches }) => matches(errorContext))?.hint;
 }
 
 function hasCause(error: unknown, matches: (error: unknown) => boolean): boolean {
@@ -45,91 +45,91 @@ function hasCause(error: unknown, matches: (error: unknown) => boolean): boolean
   return false;
 }
 
-const PD_PORT = "--pd takes the client address of PD, port 2379 by default";
+const PD_PORT_HINT = "--pd takes the client address of PD, port 2379 by default";
 
 /** The first match wins. */
-const ADVICE: readonly { readonly matches: (facts: ErrorFacts) => boolean; readonly advice: string }[] = [
+const HINT_RULES: readonly {
+  readonly matches: (errorContext: ErrorContext) => boolean;
+  readonly hint: string;
+}[] = [
   {
     matches: ({ step, isUnknownService }) => step === "pd" && isUnknownService,
-    advice: `this is not PD, but perhaps a store (port 20160): ${PD_PORT}`,
+    hint: `this is not PD, but perhaps a store (port 20160): ${PD_PORT_HINT}`,
   },
   {
     matches: ({ step, isUnknownService }) => step === "read" && isUnknownService,
-    advice:
-      "the dialled address is not a store: look at --address-map, and at the addresses in the rows above",
+    hint: "the dialled address is not a store: look at --address-map, and at the addresses in the rows above",
   },
   {
     matches: ({ hasTls, usesTls }) => !hasTls && usesTls === true,
-    advice: "the servers use TLS: pass --tls-ca, and --tls-cert and --tls-key if clients need a certificate",
+    hint: "the servers use TLS: pass --tls-ca, and --tls-cert and --tls-key if clients need a certificate",
   },
   {
     matches: ({ hasTls, usesTls }) => hasTls && usesTls === false,
-    advice: "there is no TLS on this port: omit --tls-ca, --tls-cert, --tls-key and --server-name",
+    hint: "there is no TLS on this port: omit --tls-ca, --tls-cert, --tls-key and --server-name",
   },
   {
     matches: ({ code }) => code === "ERR_TLS_CERT_ALTNAME_INVALID" || code === "HOSTNAME_MISMATCH",
-    advice:
-      "compare the name in the certificate with the address that is dialled; --server-name overrides it",
+    hint: "compare the name in the certificate with the address that is dialled; --server-name overrides it",
   },
   {
     matches: ({ kind, code, hasCertificate }) =>
       kind === "tls" && code.includes("_ALERT_") && !hasCertificate,
-    advice: "the servers require a client certificate: pass --tls-cert and --tls-key",
+    hint: "the servers require a client certificate: pass --tls-cert and --tls-key",
   },
   {
     matches: ({ kind, code, usesTls, hasCertificate }) =>
       hasCertificate &&
       (kind === "tls" ? code.includes("_ALERT_") : kind === "connection" && usesTls === true),
-    advice:
+    hint:
       "the servers may have rejected the certificate of --tls-cert: it has to be valid today, and issued by the " +
       "authority in security.ca-path of the servers",
   },
   {
     matches: ({ kind }) => kind === "tls",
-    advice:
+    hint:
       "--tls-ca has to be the authority that issued the server's certificate, and that certificate has to be " +
       "valid today",
   },
   {
     matches: ({ step, kind }) => step === "pd" && kind === "protocol",
-    advice: `another program listens there: ${PD_PORT}`,
+    hint: `another program listens there: ${PD_PORT_HINT}`,
   },
   {
     matches: ({ step, kind }) => step === "pd" && (kind === "connection" || kind === "timeout"),
-    advice: `the port accepts connections but does not respond as PD: ${PD_PORT}`,
+    hint: `the port accepts connections but does not respond as PD: ${PD_PORT_HINT}`,
   },
   {
     matches: ({ kind }) => kind === "mixed-mode",
-    advice:
-      "regions were split at raw keys, which transactions cannot read: omit --txn, or use API version 2",
+    hint: "regions were split at raw keys, which transactions cannot read: omit --txn, or use API version 2",
   },
   {
     matches: ({ kind }) => kind === "cluster-mismatch",
-    advice: "the addresses of --pd belong to different clusters",
+    hint: "the addresses of --pd belong to different clusters",
   },
   {
     matches: ({ kind }) => kind === "keyspace-not-found",
-    advice: "create the keyspace in PD, or give the name of another with --keyspace",
+    hint: "create the keyspace in PD, or give the name of another with --keyspace",
   },
   {
     matches: ({ kind }) => kind === "unsupported",
-    advice: "does --api-version fit storage.api-version of the stores (v1, v1ttl, v2)?",
+    hint: "does --api-version fit storage.api-version of the stores (v1, v1ttl, v2)?",
   },
   {
     matches: ({ kind, hasEarlierFailures }) => hasEarlierFailures && UNAVAILABLE_KINDS.has(kind),
-    advice: "probably caused by the failures above",
+    hint: "probably caused by the failures above",
   },
   {
     matches: ({ backoffReasons, hasAddressMap }) => hasAddressMap && backoffReasons.includes("regionMiss"),
-    advice: "store IDs do not match: does --address-map lead each address to its own store?",
+    hint: "store IDs do not match: does --address-map lead each address to its own store?",
   },
   {
     matches: ({ backoffReasons }) => backoffReasons.includes("regionScheduling"),
-    advice: "a region has no leader: is a majority of its replicas running? tikv regions lists them",
+    hint: "a region has no leader: is a majority of its replicas running? tikv regions lists them",
   },
   {
     matches: ({ kind }) => UNAVAILABLE_KINDS.has(kind),
-    advice: "the request timed out: raise --timeout-ms, and look at the logs of the stores",
+    hint: "the request timed out: raise --timeout-ms, and look at the logs of the stores",
   },
 ];
 

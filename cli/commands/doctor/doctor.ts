@@ -16,18 +16,18 @@ import { formatDuration, formatTime } from "../../args/duration.ts";
 import {
   type CliConnectOptions,
   type CommandLine,
-  connectOptionsOf,
+  getPdAddresses,
   isApiV1,
-  pdAddressesOf,
+  loadConnectOptions,
 } from "../../args/options.ts";
 import { isModeUnsupported } from "../../client/data_mode.ts";
 import { DataProbe, THOROUGH_SAMPLE } from "../../client/data_probe.ts";
-import { formatBytes, printable, quoted } from "../../formats/encoding.ts";
-import { json, type Print, table } from "../../terminal/output.ts";
-import { globalBarriersOf } from "../gc.ts";
-import { adviceOf, type CheckContext } from "./advice.ts";
-import { canResolve, connectErrorOf, hostPortOf, probeTls } from "./probe.ts";
-import { reserveBytesOf, stateNameOf, storeFindings } from "./stores.ts";
+import { escapeUnprintable, formatBytes, quoteForMessage } from "../../formats/encoding.ts";
+import { formatJson, formatTable, type Print } from "../../terminal/output.ts";
+import { fetchGlobalBarriers } from "../gc.ts";
+import { type CheckContext, findHint } from "./advice.ts";
+import { canResolve, parseHostPort, probeTcp, probeTls } from "./probe.ts";
+import { fetchReserveBytes, fetchStateName, storeFindings } from "./stores.ts";
 
 /** One row of the report. The field names are part of the `--json` output. */
 interface Finding {
@@ -41,14 +41,14 @@ interface Finding {
   readonly advice?: string | undefined;
 }
 
-const BOUNDARIES = "region boundaries";
-const DATA_MODE = "data mode";
+const BOUNDARIES_CHECK = "region boundaries";
+const DATA_MODE_CHECK = "data mode";
 const PROBE_KEY = "tikv-doctor/probe";
 
 /** Runs all checks and returns whether they passed. */
 export async function doctor(args: CommandLine, print: Print): Promise<boolean> {
-  const diagnosis = new Diagnosis(await connectOptionsOf(args), args.values.txn === true);
-  await diagnosis.run(pdAddressesOf(args));
+  const diagnosis = new Diagnosis(await loadConnectOptions(args), args.values.txn === true);
+  await diagnosis.run(getPdAddresses(args));
   await printFindings(diagnosis.findings, args, print);
   return diagnosis.findings.every(({ isGood }) => isGood);
 }
@@ -73,19 +73,19 @@ class Diagnosis {
       if (pd === undefined) return;
       const clusters = new Set(members.map(({ clusterId }) => clusterId));
       if (clusters.size > 1) {
-        this.#report({
+        this.#addFinding({
           what: "clusters",
           says: [...clusters].join(", "),
           advice: "the addresses of --pd belong to different clusters: give those of one",
         });
         return;
       }
-      this.#report({ what: "cluster id", says: String(pd.clusterId), isGood: true });
+      this.#addFinding({ what: "cluster id", says: String(pd.clusterId), isGood: true });
       await this.#checkCluster(pd);
       if (this.#reachableStores.length > 0) await this.#checkRead(seeds);
       if (this.findings.every(({ isGood }) => isGood)) {
-        await this.#runCheck(BOUNDARIES, () => this.#checkBoundaries(pd));
-        await this.#runCheck(DATA_MODE, () => this.#checkDataMode(seeds));
+        await this.#runCheck(BOUNDARIES_CHECK, () => this.#checkBoundaries(pd));
+        await this.#runCheck(DATA_MODE_CHECK, () => this.#checkDataMode(seeds));
         await this.#runCheck("GC safe point", () => this.#checkGc(seeds));
       }
       await this.#runCheck("store health", () => this.#checkHealth(pd));
@@ -94,31 +94,31 @@ class Diagnosis {
     }
   }
 
-  #report(finding: Partial<Finding> & Pick<Finding, "what">): void {
+  #addFinding(finding: Partial<Finding> & Pick<Finding, "what">): void {
     const isGood = finding.isGood === true;
     this.findings.push({ says: "", dialled: "", answer: isGood ? "ok" : "", isGood, ...finding });
   }
 
   /** Connects to a single PD seed, so that each seed gets a separate result. */
   async #connectSeed(seed: string): Promise<Pd | undefined> {
-    const says = addressOf(seed);
+    const says = toHostPort(seed);
     const what = "PD as given";
     const failedCheck = await this.#checkReachable(what, says);
     if (failedCheck !== undefined) {
-      this.#report(failedCheck);
+      this.#addFinding(failedCheck);
       return undefined;
     }
     const { tls, addressMap, timeoutMs, connectTimeoutMs } = this.#options;
     const dialled = this.#mapAddress(says);
     try {
       const pd = await Pd.connect([seed], { tls, addressMap, timeoutMs, connectTimeoutMs });
-      this.#report({ what, says, dialled, answer: "serves PD", isGood: true });
+      this.#addFinding({ what, says, dialled, answer: "serves PD", isGood: true });
       return pd;
     } catch (error) {
       // Other errors indicate an invalid option, not a server problem.
       if (!TikvError.is(error)) throw error;
-      const context = { step: "pd", usesTls: await probeTls(hostPortOf(dialled)) } as const;
-      this.#report({ what, says, dialled, ...this.#describeError(error, context) });
+      const context = { step: "pd", usesTls: await probeTls(parseHostPort(dialled)) } as const;
+      this.#addFinding({ what, says, dialled, ...this.#describeError(error, context) });
       return undefined;
     }
   }
@@ -127,39 +127,40 @@ class Diagnosis {
     await this.#runCheck("members of PD", async () => {
       for (const { name, isLeader, clientUrls } of await pd.members()) {
         for (const url of clientUrls) {
-          await this.#probe(`PD ${name}${isLeader ? " (leader)" : ""}`, addressOf(url));
+          await this.#probe(`PD ${name}${isLeader ? " (leader)" : ""}`, toHostPort(url));
         }
       }
     });
     await this.#runCheck("services of PD", async () => {
       for (const url of (await pd.clusterInfo()).tsoUrls) {
-        await this.#probe("server of timestamps", addressOf(url));
+        await this.#probe("server of timestamps", toHostPort(url));
       }
     });
     await this.#runCheck("timestamp", async () => {
-      this.#report({ what: "timestamp", says: String(await pd.timestamp()), isGood: true });
+      this.#addFinding({ what: "timestamp", says: String(await pd.timestamp()), isGood: true });
     });
     await this.#runCheck("stores", async () => {
       const stores = (await pd.stores()).filter(({ state }) => state !== "tombstone");
-      if (stores.length === 0) this.#report({ what: "stores", says: "none", advice: "start a store" });
+      if (stores.length === 0) this.#addFinding({ what: "stores", says: "none", advice: "start a store" });
       for (const store of stores) await this.#probeStore(store);
     });
   }
 
   /** Checks for transactional data on either side of the first raw region boundary. */
   async #checkBoundaries(pd: Pd): Promise<void> {
-    for await (const left of pd.regions({})) {
-      if (left.end.length === 0 || isEncodedBoundary(left.end)) continue;
-      const right = await pd.region(left.end);
+    for await (const leftRegion of pd.regions({})) {
+      if (leftRegion.end.length === 0 || isEncodedBoundary(leftRegion.end)) continue;
+      const rightRegion = await pd.region(leftRegion.end);
       if (
-        this.#isTxn || await pd.hasTransactionalKeys(left) || (right && await pd.hasTransactionalKeys(right))
+        this.#isTxn || await pd.hasTransactionalKeys(leftRegion) ||
+        (rightRegion && await pd.hasTransactionalKeys(rightRegion))
       ) {
-        this.#report({
-          what: BOUNDARIES,
-          says: `region ${left.id} ends at a raw key`,
+        this.#addFinding({
+          what: BOUNDARIES_CHECK,
+          says: `region ${leftRegion.id} ends at a raw key`,
           answer: "unreadable for transactions",
           advice:
-            `merge region ${left.id} with the next one (pd.mergeRegions() or pd-ctl), and split with --txn only`,
+            `merge region ${leftRegion.id} with the next one (pd.mergeRegions() or pd-ctl), and split with --txn only`,
         });
       }
       return;
@@ -171,15 +172,15 @@ class Diagnosis {
     const client = await connect([...seeds], { ...this.#options, dataMode: "raw" });
     try {
       const [probe, sample] = [new DataProbe(client), { ...THOROUGH_SAMPLE, start: undefined }];
-      const [rawKey, isTxn] = [await probe.rawKey(sample), await probe.hasTransactions(sample)];
+      const [rawKey, isTxn] = [await probe.sampleRawKey(sample), await probe.hasTransactions(sample)];
       if (rawKey === undefined || !isTxn) {
         const says = isTxn ? "transactional" : rawKey === undefined ? "no data found" : "raw";
-        return this.#report({ what: DATA_MODE, says, isGood: true });
+        return this.#addFinding({ what: DATA_MODE_CHECK, says, isGood: true });
       }
-      this.#report({
-        what: DATA_MODE,
+      this.#addFinding({
+        what: DATA_MODE_CHECK,
         says: "mixed",
-        answer: `transactional data, and raw keys such as ${quoted(formatBytes(rawKey, "typed"))}`,
+        answer: `transactional data, and raw keys such as ${quoteForMessage(formatBytes(rawKey, "typed"))}`,
         advice:
           "on API V1 the modes can corrupt each other, and a raw write can crash a store that serves a " +
           "change feed: delete the data of one mode, or use API V2",
@@ -196,8 +197,8 @@ class Diagnosis {
   async #checkGc(seeds: readonly string[]): Promise<void> {
     const client = await connect([...seeds], this.#options);
     try {
-      for (const finding of await gcFindings(client, { isTxn: this.#isTxn })) {
-        this.#report({ ...finding, isGood: true });
+      for (const finding of await checkGcState(client, { isTxn: this.#isTxn })) {
+        this.#addFinding({ ...finding, isGood: true });
       }
     } finally {
       await client.close();
@@ -217,19 +218,19 @@ class Diagnosis {
     const rows = await Promise.all(this.#reachableStores.map(async (listedStore) => {
       const [store = listedStore, stateName, reserveBytes] = await Promise.all([
         pd.store(listedStore.id),
-        stateNameOf(pd, listedStore.id),
-        reserveBytesOf(this.#mapAddress(listedStore.statusAddress), this.#options.tls),
+        fetchStateName(pd, listedStore.id),
+        fetchReserveBytes(this.#mapAddress(listedStore.statusAddress), this.#options.tls),
       ]);
       return storeFindings(store, { stateName, reserveBytes });
     }));
-    for (const finding of rows.flat()) this.#report(finding);
+    for (const finding of rows.flat()) this.#addFinding(finding);
   }
 
   async #runCheck(what: string, work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {
-      this.#report({ what, ...this.#describeError(error, { step: "cluster" }) });
+      this.#addFinding({ what, ...this.#describeError(error, { step: "cluster" }) });
     }
   }
 
@@ -237,21 +238,21 @@ class Diagnosis {
   async #probe(what: string, says: string): Promise<boolean> {
     const failedCheck = await this.#checkReachable(what, says);
     const dialled = this.#mapAddress(says);
-    this.#report(failedCheck ?? { what, says, dialled, answer: "accepts connections", isGood: true });
+    this.#addFinding(failedCheck ?? { what, says, dialled, answer: "accepts connections", isGood: true });
     return failedCheck === undefined;
   }
 
   /** Returns a failed finding if the address is unreachable. */
   async #checkReachable(what: string, says: string): Promise<Finding | undefined> {
     const dialled = this.#mapAddress(says);
-    const target = hostPortOf(dialled);
+    const target = parseHostPort(dialled);
     const failure = { what, says, dialled, isGood: false };
     if (!await canResolve(target)) {
       const advice =
         `"${target.host}" does not resolve from here: give --address-map ${says}=HOST:PORT, or run where it does`;
       return { ...failure, answer: "name does not resolve", advice };
     }
-    const answer = await connectErrorOf(target);
+    const answer = await probeTcp(target);
     if (answer === undefined) return undefined;
     const advice = dialled === says
       ? "is the process running, and does this network reach it? --address-map dials another address for it"
@@ -269,14 +270,14 @@ class Diagnosis {
   async #checkRead(seeds: readonly string[]): Promise<void> {
     const { apiVersion = this.#options.keyspace === undefined ? 1 : 2 } = this.#options;
     const what = `read (API version ${apiVersion}${this.#isTxn ? ", transactions" : ""})`;
-    const error = await this.#readError(seeds, apiVersion);
+    const error = await this.#tryRead(seeds, apiVersion);
     if (error === undefined) {
-      this.#report({ what, isGood: true });
+      this.#addFinding({ what, isGood: true });
       return;
     }
     const result = this.#describeError(error, { step: "read" });
     const advice = await this.#suggestApiVersion(seeds, apiVersion, error);
-    this.#report({ what, ...result, advice: advice ?? result.advice });
+    this.#addFinding({ what, ...result, advice: advice ?? result.advice });
   }
 
   /** Retries the read with the other API version, and suggests that version if it succeeds. */
@@ -288,7 +289,7 @@ class Diagnosis {
     const kind = TikvError.is(error) ? error.kind : undefined;
     if (kind !== "unsupported" && kind !== "keyspace-not-found") return undefined;
     const otherVersion = triedVersion === 2 ? 1 : 2;
-    if (await this.#readError(seeds, otherVersion) !== undefined) return undefined;
+    if (await this.#tryRead(seeds, otherVersion) !== undefined) return undefined;
     if (kind === "keyspace-not-found") {
       return "the stores use API version 1, without keyspaces: omit --keyspace";
     }
@@ -296,7 +297,7 @@ class Diagnosis {
     return `--api-version does not match storage.api-version of the stores: use ${option}`;
   }
 
-  async #readError(seeds: readonly string[], apiVersion: ApiVersion): Promise<unknown> {
+  async #tryRead(seeds: readonly string[], apiVersion: ApiVersion): Promise<unknown> {
     const keyspace = apiVersion === 2 ? this.#options.keyspace : undefined;
     try {
       const client = await connect([...seeds], { ...this.#options, apiVersion, keyspace });
@@ -316,7 +317,7 @@ class Diagnosis {
     context: Pick<CheckContext, "step" | "usesTls">,
   ): Pick<Finding, "answer" | "isGood" | "advice"> {
     const { tls, addressMap } = this.#options;
-    const advice = adviceOf(error, {
+    const advice = findHint(error, {
       ...context,
       hasTls: tls !== undefined,
       hasCertificate: tls?.cert !== undefined,
@@ -328,14 +329,14 @@ class Diagnosis {
 }
 
 /** Normalizes a PD address, which may be a URL or lack a port, to `host:port`. */
-function addressOf(url: string): string {
+function toHostPort(url: string): string {
   const [address = url] = parsePdAddresses(url).addresses;
   return address;
 }
 
 async function printFindings(findings: readonly Finding[], args: CommandLine, print: Print): Promise<void> {
   if (args.isJson) {
-    for (const finding of findings) await print(json(finding));
+    for (const finding of findings) await print(formatJson(finding));
     return;
   }
   const rows = findings.map((finding) => [
@@ -345,30 +346,30 @@ async function printFindings(findings: readonly Finding[], args: CommandLine, pr
     finding.dialled,
     finding.answer,
   ]);
-  await print(table(["", "what", "says", "dialled", "answer"], rows));
+  await print(formatTable(["", "what", "says", "dialled", "answer"], rows));
   for (const advice of new Set(findings.map((finding) => finding.advice))) {
     if (advice === undefined) continue;
     const context = new Set(findings.filter((finding) => finding.advice === advice).map(({ what }) => what));
-    await print(`\n${printable(`${[...context].join(", ")}: ${advice}`)}`);
+    await print(`\n${escapeUnprintable(`${[...context].join(", ")}: ${advice}`)}`);
   }
 }
 
 /** Reports the age of the GC safe point, and barriers that block GC or retain old MVCC versions. */
-async function gcFindings(
+async function checkGcState(
   client: Client,
   { isTxn }: { readonly isTxn: boolean },
 ): Promise<Omit<Finding, "dialled" | "isGood">[]> {
   const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
-  const allBarriers = [...barriers, ...await globalBarriersOf(client)];
+  const allBarriers = [...barriers, ...await fetchGlobalBarriers(client)];
   const nowMs = physicalMsOf(await client.pd.timestamp());
   const ageOf = (ts: Timestamp): number => Math.max(0, nowMs - physicalMsOf(ts));
   const blockingBarriers = allBarriers.filter(({ ts, ttlMs }) =>
-    ttlMs > 0 && (ts <= txnSafePoint || ageOf(ts) > OLD_BARRIER_MS)
+    ttlMs > 0 && (ts <= txnSafePoint || ageOf(ts) > STALE_BARRIER_MS)
   );
   const hasRun = physicalMsOf(gcSafePoint) > 0;
   // A cluster with only raw data needs no GC.
   const isGcOverdue = hasRun
-    ? ageOf(gcSafePoint) > OLD_SAFE_POINT_MS && blockingBarriers.length === 0
+    ? ageOf(gcSafePoint) > STALE_SAFE_POINT_MS && blockingBarriers.length === 0
     : isTxn;
   return [
     {
@@ -392,5 +393,5 @@ async function gcFindings(
 }
 
 /** A healthy change feed or backup advances its barrier every minute. */
-const OLD_BARRIER_MS = 3_600_000;
-const OLD_SAFE_POINT_MS = 7 * 86_400_000;
+const STALE_BARRIER_MS = 3_600_000;
+const STALE_SAFE_POINT_MS = 7 * 86_400_000;

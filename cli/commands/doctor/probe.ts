@@ -14,7 +14,7 @@ export interface HostPort {
 }
 
 /** Splits `host:port` or `[::1]:2379`. */
-export function hostPortOf(address: string): HostPort {
+export function parseHostPort(address: string): HostPort {
   const colon = address.lastIndexOf(":");
   return { host: address.slice(0, colon).replace(/^\[|\]$/g, ""), port: Number(address.slice(colon + 1)) };
 }
@@ -29,7 +29,7 @@ export async function canResolve({ host }: HostPort): Promise<boolean> {
 }
 
 /** Returns why a TCP connection fails, or undefined if it succeeds. */
-export function connectErrorOf({ host, port }: HostPort): Promise<string | undefined> {
+export function probeTcp({ host, port }: HostPort): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connectTcp({ host, port });
     const finish = (result: string | undefined): void => {

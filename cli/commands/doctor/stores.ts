@@ -6,7 +6,7 @@ import { request as plainRequest } from "node:http";
 import { request as tlsRequest } from "node:https";
 import { type ConnectOptions, TikvError } from "../../../mod.ts";
 import type { Pd, PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
-import { hostPortOf } from "./probe.ts";
+import { parseHostPort } from "./probe.ts";
 
 /** A report row. A passing row with advice is shown as a warning. */
 export interface StoreFinding {
@@ -29,7 +29,7 @@ export interface StoreDetails {
  * Returns the store state that PD derives from heartbeats. Unlike a heartbeat timestamp, it is not affected
  * by clock skew.
  */
-export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefined> {
+export async function fetchStateName(pd: Pd, id: bigint): Promise<string | undefined> {
   try {
     const response = await pd.http("GET", `/pd/api/v1/store/${id}`) as
       | { store?: { state_name?: string } }
@@ -44,11 +44,13 @@ export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefine
 
 /** Returns the disk row of a store, and a row for each abnormal condition. */
 export function storeFindings(store: PdStore, details: StoreDetails): StoreFinding[] {
-  const conditions = CONDITIONS.filter(({ when }) => when(store, details))
-    .map(({ when: _, ...row }) => ({ what: `store ${store.id} state`, ...row }));
+  const conditions = CONDITIONS.filter(({ matches }) => matches(store, details))
+    .map(({ matches: _, ...row }) => ({ what: `store ${store.id} state`, ...row }));
   const { report } = store;
   if (report === undefined || report.capacityBytes === 0) return conditions;
-  const says = `${gibibytes(report.availableBytes)} of ${gibibytes(report.capacityBytes)} GiB free`;
+  const says = `${formatGibibytes(report.availableBytes)} of ${
+    formatGibibytes(report.capacityBytes)
+  } GiB free`;
   return [{ what: `store ${store.id} disk`, says, ...diskStatus(report, details) }, ...conditions];
 }
 
@@ -68,42 +70,42 @@ function diskStatus(
     return {
       answer: "almost full",
       isGood: false,
-      advice: `the store refuses transactions: ${FREE_SPACE_ADVICE}`,
+      advice: `the store refuses transactions: ${FREE_SPACE_HINT}`,
     };
   }
   if (reserveBytes === undefined && availableBytes <= DEFAULT_RESERVE_BYTES) {
     const advice =
-      `with the default storage.reserve-space of 5 GiB, the store refuses transactions: ${FREE_SPACE_ADVICE}`;
+      `with the default storage.reserve-space of 5 GiB, the store refuses transactions: ${FREE_SPACE_HINT}`;
     return { answer: "probably almost full", isGood: true, advice };
   }
   if (availableBytes < LOW_SPACE_RATIO * capacityBytes) {
-    return { answer: "low on space", isGood: true, advice: `the disk is filling up: ${FREE_SPACE_ADVICE}` };
+    return { answer: "low on space", isGood: true, advice: `the disk is filling up: ${FREE_SPACE_HINT}` };
   }
   return { answer: "ok", isGood: true };
 }
 
-function gibibytes(bytes: number): string {
+function formatGibibytes(bytes: number): string {
   return (bytes / 2 ** 30).toFixed(bytes < 2 ** 30 ? 2 : 1);
 }
 
 const DEFAULT_RESERVE_BYTES = 5 * 2 ** 30;
 /**
  * PD's default thresholds. PD schedules no replicas to a store below `LOW_SPACE_RATIO` of free space, and may
- * evict leaders from a store above `SLOW_SCORE`.
+ * evict leaders from a store above `SLOW_SCORE_THRESHOLD`.
  */
 const LOW_SPACE_RATIO = 0.2;
-const SLOW_SCORE = 80;
-const FREE_SPACE_ADVICE =
+const SLOW_SCORE_THRESHOLD = 80;
+const FREE_SPACE_HINT =
   "add capacity, or run tikv delete and then tikv gc, which work on an almost full disk";
-const NO_HEARTBEAT_ADVICE =
+const NO_HEARTBEAT_HINT =
   "the store accepts connections but does not report to PD: check its log and its route to PD";
 
 interface Condition extends Omit<StoreFinding, "what"> {
-  readonly when: (store: PdStore, details: StoreDetails) => boolean;
+  readonly matches: (store: PdStore, details: StoreDetails) => boolean;
 }
 
 /** Reads `storage.reserve-space` from the store's status port; undefined on failure. */
-export async function reserveBytesOf(
+export async function fetchReserveBytes(
   address: string,
   tls: ConnectOptions["tls"],
 ): Promise<number | undefined> {
@@ -115,7 +117,7 @@ export async function reserveBytesOf(
 }
 
 function getConfig(address: string, tls: ConnectOptions["tls"]): Promise<string> {
-  const { host, port } = hostPortOf(address);
+  const { host, port } = parseHostPort(address);
   const target = { host, port, path: "/config", agent: false };
   const [ca, cert, key] = [tls?.ca, tls?.cert, tls?.key].map((pem) =>
     typeof pem === "string" ? pem : undefined
@@ -136,69 +138,69 @@ function getConfig(address: string, tls: ConnectOptions["tls"]): Promise<string>
     request.on("error", finish).on("response", (response) => {
       response.on("error", finish).on("end", () => finish()).on("data", (chunk: Uint8Array) => {
         chunks.push(chunk);
-        if ((bytes += chunk.length) > MAX_BYTES) finish();
+        if ((bytes += chunk.length) > MAX_RESPONSE_BYTES) finish();
       });
     }).end();
   });
 }
 
 const TIMEOUT_MS = 3_000;
-const MAX_BYTES = 1 << 20;
+const MAX_RESPONSE_BYTES = 1 << 20;
 
 const CONDITIONS: readonly Condition[] = [
   {
-    when: (_, { stateName }) => stateName === "Down",
+    matches: (_, { stateName }) => stateName === "Down",
     says: "down",
     answer: "PD is replacing its replicas",
     isGood: false,
-    advice: NO_HEARTBEAT_ADVICE,
+    advice: NO_HEARTBEAT_HINT,
   },
   {
-    when: (_, { stateName }) => stateName === "Disconnected",
+    matches: (_, { stateName }) => stateName === "Disconnected",
     says: "disconnected",
     answer: "no recent heartbeat",
     isGood: false,
-    advice: NO_HEARTBEAT_ADVICE,
+    advice: NO_HEARTBEAT_HINT,
   },
   {
-    when: ({ report }) => report?.damagedRegionIds !== undefined,
+    matches: ({ report }) => report?.damagedRegionIds !== undefined,
     says: "damaged",
     answer: "has regions with corrupt files",
     isGood: false,
     advice: "check the store's disk and log; PD replaces the replicas if healthy ones exist",
   },
   {
-    when: ({ report }) => report?.isPaused === true,
+    matches: ({ report }) => report?.isPaused === true,
     says: "paused",
     answer: "its gRPC service is paused",
     isGood: false,
     advice: "resume it with PUT /resume_grpc on its status port",
   },
   {
-    when: ({ state }) => state === "offline",
+    matches: ({ state }) => state === "offline",
     says: "offline",
     answer: "is being removed",
     isGood: true,
     advice: "keep it running until it is a tombstone; that needs enough other stores with free space",
   },
   {
-    when: ({ report }) => report?.isStopping === true,
+    matches: ({ report }) => report?.isStopping === true,
     says: "stopping",
     answer: "is shutting down",
     isGood: true,
     advice: "run doctor again after its restart",
   },
   {
-    when: ({ report }) => report?.isBusy === true,
+    matches: ({ report }) => report?.isBusy === true,
     says: "busy",
     answer: "may delay or reject requests",
     isGood: true,
     advice: "it is overloaded, or catching up after a restart: see tikv top",
   },
   {
-    when: ({ report }) => (report?.slowScore ?? 0) >= SLOW_SCORE,
+    matches: ({ report }) => (report?.slowScore ?? 0) >= SLOW_SCORE_THRESHOLD,
     says: "slow",
-    answer: `slow score of ${SLOW_SCORE} or more`,
+    answer: `slow score of ${SLOW_SCORE_THRESHOLD} or more`,
     isGood: true,
     advice: "check the latency of its disk; PD may move its leaders away",
   },

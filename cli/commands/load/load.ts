@@ -6,18 +6,18 @@
 import process from "node:process";
 import type { Client } from "../../../mod.ts";
 import { UsageError } from "../../args/arguments.ts";
-import { type CommandLine, numberOf, pdAddressesOf, textOf } from "../../args/options.ts";
+import { type CommandLine, getNumberOption, getPdAddresses, getStringOption } from "../../args/options.ts";
 import { checkDataMode, writeAccessOf } from "../../client/data_mode.ts";
-import { type DataStore, type StoredEntry, storeOf, supportsTtl } from "../../client/data_store.ts";
-import { limitsOf, type SizeLimits } from "../../client/limits.ts";
-import { ENCODINGS, quoted } from "../../formats/encoding.ts";
+import { createDataStore, type DataStore, type StoredEntry, supportsTtl } from "../../client/data_store.ts";
+import { loadSizeLimits, type SizeLimits } from "../../client/limits.ts";
+import { ENCODINGS, quoteForMessage } from "../../formats/encoding.ts";
 import { readExportManifest } from "../../formats/export_manifest.ts";
-import { InputError, type InputSource, sourceOf, type TextPosition } from "../../formats/input.ts";
-import { LineNotes } from "../../formats/non_data.ts";
-import { type FileFormat, type FileHints, type FileRow, rowsOf } from "../../formats/rows.ts";
+import { InputError, type InputSource, openSource, type TextPosition } from "../../formats/input.ts";
+import { LineDiagnostics } from "../../formats/non_data.ts";
+import { type FileFormat, type FileHints, type FileRow, readRows } from "../../formats/rows.ts";
 import type { TableLayout } from "../../formats/table_layout.ts";
-import { INTERRUPTED, withInterrupt } from "../../terminal/interrupt.ts";
-import { json, type Print } from "../../terminal/output.ts";
+import { EXIT_SIGINT, withInterrupt } from "../../terminal/interrupt.ts";
+import { formatJson, type Print } from "../../terminal/output.ts";
 import { Progress } from "../../terminal/progress.ts";
 import { EscapeDetector, RowMapper, type RowMapping } from "./row_mapper.ts";
 import { Preview, RowValidator } from "./validation.ts";
@@ -32,32 +32,40 @@ export async function load(
   connectClient: () => Promise<Client>,
   print: Print,
 ): Promise<number> {
-  if (args.values.txn === true && textOf(args, "ttl") !== undefined) {
+  if (args.values.txn === true && getStringOption(args, "ttl") !== undefined) {
     throw new UsageError("--ttl cannot be combined with --txn");
   }
   const isDryRun = args.values["dry-run"] === true;
   // Fail on a missing PD address before reading a large file.
-  if (!isDryRun) pdAddressesOf(args);
-  const limits = await limitsOf(args);
-  const source = await sourceOf(args.operands[0] ?? "");
-  const job = new LoadRun(args, { source, limits, mapping: await mappingOf(args, limits.entryBytes) });
+  if (!isDryRun) getPdAddresses(args);
+  const limits = await loadSizeLimits(args);
+  const source = await openSource(args.operands[0] ?? "");
+  const loadRun = new LoadRun(args, {
+    source,
+    limits,
+    mapping: await parseRowMapping(args, limits.entryBytes),
+  });
   try {
-    await job.validate();
-    if (isDryRun) return await job.preview(print);
+    await loadRun.validate();
+    if (isDryRun) return await loadRun.preview(print);
     const client = await connectClient();
     try {
-      return await withInterrupt((signal) => job.write(client, print, signal));
+      return await withInterrupt((signal) => loadRun.write(client, print, signal));
     } finally {
       await client.close();
     }
   } catch (error) {
     if (error instanceof InputError) {
-      throw new InputError(`${error.describe(source.name)}; ${job.writer?.state ?? "nothing is written"}`);
+      throw new InputError(
+        `${error.describe(source.name)}; ${loadRun.writer?.progressMessage ?? "nothing is written"}`,
+      );
     }
-    if (job.writer?.hasStarted === true) console.error(`tikv: the load failed: ${job.writer.state}`);
+    if (loadRun.writer?.hasStarted === true) {
+      console.error(`tikv: the load failed: ${loadRun.writer.progressMessage}`);
+    }
     throw error;
   } finally {
-    await job.close();
+    await loadRun.close();
   }
 }
 
@@ -73,9 +81,9 @@ class LoadRun {
   readonly #stream: RewindableStream | undefined;
   readonly #hints: FileHints;
   readonly #mapper: RowMapper;
-  readonly #escapes: EscapeDetector;
+  readonly #escapeDetector: EscapeDetector;
   readonly #validator: RowValidator;
-  readonly #notes = new LineNotes();
+  readonly #notes = new LineDiagnostics();
   readonly #restoresTtl: boolean;
   writer: LoadWriter | undefined;
 
@@ -86,12 +94,12 @@ class LoadRun {
     // An export has only data rows, even if one looks like a header or footer.
     const isAllData = mapping.origin === "export" || args.values["all-rows"] === true;
     const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
-    this.#hints = { ...hintsOf(args, mapping), columns: this.#mapper.columns, onNote };
-    this.#escapes = new EscapeDetector(mapping);
-    this.#validator = new RowValidator(this.#mapper, this.#escapes, { args, limits });
+    this.#hints = { ...parseFileHints(args, mapping), columns: this.#mapper.columns, onDiagnostic: onNote };
+    this.#escapeDetector = new EscapeDetector(mapping);
+    this.#validator = new RowValidator(this.#mapper, this.#escapeDetector, { args, limits });
     this.#restoresTtl = this.#mapper.isPlain && args.values["no-ttl"] !== true &&
       args.values.ttl === undefined;
-    this.#stream = source.bytes === undefined ? new RewindableStream(source) : undefined;
+    this.#stream = source.sizeBytes === undefined ? new RewindableStream(source) : undefined;
   }
 
   /** The first pass: validates a whole file, or a prefix of a stream. */
@@ -99,66 +107,82 @@ class LoadRun {
     const [stream, validator] = [this.#stream, this.#validator];
     const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.peek() };
     let isTable = this.#hints.format === "csv" || /^[ct]sv$/.test(source.extension);
-    const onTable = (layout: TableLayout): void => {
+    const onLayout = (layout: TableLayout): void => {
       isTable = true;
       reportHeader(layout);
     };
     const shouldStop = (): boolean =>
       stream !== undefined &&
-      (validator.rows >= STREAM_VALIDATION_ROWS || stream.bufferedBytes >= STREAM_VALIDATION_BYTES);
-    await eachRow(
+      (validator.rowCount >= STREAM_VALIDATION_ROWS || stream.bufferedBytes >= STREAM_VALIDATION_BYTES);
+    await forEachRow(
       source,
-      { hints: { ...this.#hints, onTable }, verb: "checked", shouldStop },
+      { hints: { ...this.#hints, onLayout }, progressLabel: "checked", shouldStop },
       (row) => validator.add(row),
     );
-    this.#escapes.decide();
+    this.#escapeDetector.resolveDecoding();
     this.#assertTtl(this.#args.values.txn !== true);
-    if (validator.rows > 0 || stream !== undefined) return;
+    if (validator.rowCount > 0 || stream !== undefined) return;
     // The dump or export of an empty range is a valid backup.
     if (this.#hints.keepsEmptyRows === true || (this.#mapper.isPlain && !isTable)) {
       console.error(`(${source.name} has no rows)`);
-    } else throw new InputError(source.bytes === 0 ? "it is empty, expected rows" : "it has no rows");
+    } else throw new InputError(source.sizeBytes === 0 ? "it is empty, expected rows" : "it has no rows");
   }
 
   async preview(print: Print): Promise<0> {
     const preview = new Preview();
     const shouldStop = (): boolean => (preview.isFull || this.#args.isJson) && this.#stream === undefined;
-    await this.#eachEntry({ verb: "checked", shouldStop }, (entry) => {
+    await this.#forEachEntry({ progressLabel: "checked", shouldStop }, (entry) => {
       this.#assertTtl(this.#args.values.txn !== true);
       if (!preview.isFull) preview.add(entry);
     });
-    const { rows } = this.#validator;
+    const { rowCount } = this.#validator;
     await print(
-      this.#args.isJson ? json({ rows }) : `${preview}\n${rows} rows can be loaded; nothing is written`,
+      this.#args.isJson
+        ? formatJson({ rows: rowCount })
+        : `${preview}\n${rowCount} rows can be loaded; nothing is written`,
     );
     return 0;
   }
 
   async write(client: Client, print: Print, signal: AbortSignal): Promise<number> {
     const args = this.#args;
-    const writer = this.writer = new LoadWriter(storeOf(client, args), numberOf(args, "skip-rows") ?? 0);
-    const ttlSeconds = numberOf(args, "ttl");
+    const writer = this.writer = new LoadWriter(
+      createDataStore(client, args),
+      getNumberOption(args, "skip-rows") ?? 0,
+    );
+    const ttlSeconds = getNumberOption(args, "ttl");
     let hasTtl: boolean | undefined;
     let checkedKey: Uint8Array | undefined;
-    await this.#eachEntry({ verb: "loaded", shouldStop: () => signal.aborted }, async ([key, value], row) => {
-      // In a stream, the first unsafe raw key may appear after the validated part, so repeat the check when
-      // it does.
-      const keyToCheck = this.#validator.hazardousKey ?? checkedKey ?? key;
-      if (keyToCheck !== checkedKey) {
-        checkedKey = keyToCheck;
-        await checkDataMode(args, writeAccessOf(args, "raw-put", [checkedKey]));
-      }
-      if (this.#validator.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, args));
-      const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
-      await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.position);
-    });
+    await this.#forEachEntry(
+      { progressLabel: "loaded", shouldStop: () => signal.aborted },
+      async ([key, value], row) => {
+        // In a stream, the first unsafe raw key may appear after the validated part, so repeat the check when
+        // it does.
+        const keyToCheck = this.#validator.firstUnsafeKey ?? checkedKey ?? key;
+        if (keyToCheck !== checkedKey) {
+          checkedKey = keyToCheck;
+          await checkDataMode(args, writeAccessOf(args, "raw-put", [checkedKey]));
+        }
+        if (this.#validator.firstTtlPosition !== undefined) {
+          this.#assertTtl(
+            hasTtl ??= await supportsTtl(client, args),
+          );
+        }
+        const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
+        await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.position);
+      },
+    );
     if (signal.aborted) {
-      console.error(`tikv: stopped: ${writer.state}`);
-      return INTERRUPTED;
+      console.error(`tikv: stopped: ${writer.progressMessage}`);
+      return EXIT_SIGINT;
     }
     await writer.flush();
-    if (writer.expired > 0) console.error(`(${writer.expired} rows skipped: their TTL has expired)`);
-    await print(args.isJson ? json({ loaded: writer.written }) : `${writer.written} rows loaded`);
+    if (writer.expiredCount > 0) {
+      console.error(`(${writer.expiredCount} rows skipped: their TTL has expired)`);
+    }
+    await print(
+      args.isJson ? formatJson({ loaded: writer.writtenCount }) : `${writer.writtenCount} rows loaded`,
+    );
     return 0;
   }
 
@@ -167,18 +191,18 @@ class LoadRun {
   }
 
   /** The second pass: visits every entry, and validates any rows that the first pass did not reach. */
-  async #eachEntry(
-    pass: Omit<Pass, "hints">,
+  async #forEachEntry(
+    passOptions: Omit<PassOptions, "hints">,
     visit: (entry: [key: Uint8Array, value: Uint8Array], row: FileRow) => void | Promise<void>,
   ): Promise<void> {
     const stream = this.#stream;
     const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.read() };
-    let decoding = this.#escapes.decide();
+    let decoding = this.#escapeDetector.resolveDecoding();
     let rows = 0;
-    await eachRow(source, { ...pass, hints: this.#hints }, (row) => {
-      if (++rows > this.#validator.rows) {
+    await forEachRow(source, { ...passOptions, hints: this.#hints }, (row) => {
+      if (++rows > this.#validator.rowCount) {
         this.#validator.add(row);
-        const detectedDecoding = this.#escapes.decide();
+        const detectedDecoding = this.#escapeDetector.resolveDecoding();
         decoding ??= detectedDecoding;
         if (detectedDecoding !== undefined && detectedDecoding !== decoding) {
           throw new InputError(
@@ -188,34 +212,34 @@ class LoadRun {
           );
         }
       }
-      return visit(this.#mapper.entryOf(row, decoding ?? "text"), row);
+      return visit(this.#mapper.toEntry(row, decoding ?? "text"), row);
     });
     this.#validator.report();
     this.#notes.report();
   }
 
   #assertTtl(isSupported: boolean): void {
-    if (isSupported || !this.#restoresTtl || this.#validator.firstTtl === undefined) return;
+    if (isSupported || !this.#restoresTtl || this.#validator.firstTtlPosition === undefined) return;
     const target = this.#args.values.txn === true ? "transactions do" : "this cluster does";
     throw new InputError(
       `the entry has a TTL, which ${target} not support: pass --no-ttl to store all entries permanently`,
-      this.#validator.firstTtl,
+      this.#validator.firstTtlPosition,
     );
   }
 }
 
-interface Pass {
+interface PassOptions {
   readonly hints: FileHints;
-  readonly verb: string;
+  readonly progressLabel: string;
   readonly shouldStop: () => boolean;
 }
 
-async function eachRow(
+async function forEachRow(
   source: InputSource,
-  { hints, verb, shouldStop }: Pass,
+  { hints, progressLabel, shouldStop }: PassOptions,
   visit: (row: FileRow) => void | Promise<void>,
 ): Promise<void> {
-  const progress = new Progress(verb);
+  const progress = new Progress(progressLabel);
   // A separate function, so that no variable retains a long row while the next one is read.
   const visitAll = async (rows: readonly FileRow[]): Promise<void> => {
     for (const row of rows) {
@@ -224,7 +248,7 @@ async function eachRow(
     }
   };
   try {
-    for await (const rows of rowsOf(progress.track(source), hints)) {
+    for await (const rows of readRows(progress.track(source), hints)) {
       await visitAll(rows);
       if (shouldStop()) return;
       progress.add(rows.length);
@@ -238,7 +262,7 @@ async function eachRow(
 function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): void {
   const isFirstLineHeader = headerLine === 1 && isHeaderUncertain !== true;
   if (headerLine === undefined || (isFirstLineHeader && process.stderr.isTTY !== true)) return;
-  console.error(`(using line ${headerLine} as the header: ${quoted(names.join(", "))})`);
+  console.error(`(using line ${headerLine} as the header: ${quoteForMessage(names.join(", "))})`);
 }
 
 /** Batch limits, small enough for one transaction. */
@@ -260,9 +284,9 @@ export class LoadWriter {
   #writtenPosition: TextPosition | undefined;
 
   /** The number of rows whose write was acknowledged. */
-  written = 0;
+  writtenCount = 0;
   /** Rows that were skipped because their TTL had expired. */
-  expired = 0;
+  expiredCount = 0;
   hasStarted = false;
 
   constructor(store: DataStore, skippedRows: number) {
@@ -292,32 +316,32 @@ export class LoadWriter {
         ttlSeconds: expiresAtMs === undefined ? ttlSeconds : Math.ceil((expiresAtMs - now) / 1_000),
       }));
     this.hasStarted = true;
-    await this.#store.restore(liveEntries);
-    this.written += liveEntries.length;
-    this.expired += this.#chunk.length - liveEntries.length;
+    await this.#store.writeEntries(liveEntries);
+    this.writtenCount += liveEntries.length;
+    this.expiredCount += this.#chunk.length - liveEntries.length;
     this.#writtenPosition = this.#lastPosition;
     this.#chunk = [];
     this.#bytes = 0;
   }
 
   /** The progress so far and how to resume, for error messages. */
-  get state(): string {
+  get progressMessage(): string {
     if (this.#writtenPosition === undefined) {
       return this.hasStarted ? "some of the first rows may be written" : "nothing is written";
     }
-    const rows = this.#skippedRows + this.written + this.expired;
-    return `${this.written} rows are written, up to line ${this.#writtenPosition.line}; ` +
+    const rows = this.#skippedRows + this.writtenCount + this.expiredCount;
+    return `${this.writtenCount} rows are written, up to line ${this.#writtenPosition.line}; ` +
       `resume with --skip-rows ${rows}`;
   }
 }
 
-export async function mappingOf(args: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
+export async function parseRowMapping(args: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
   const columns = {
-    keyColumn: textOf(args, "key-column"),
-    keyTemplate: textOf(args, "key-template"),
-    valueColumn: textOf(args, "value-column"),
+    keyColumn: getStringOption(args, "key-column"),
+    keyTemplate: getStringOption(args, "key-template"),
+    valueColumn: getStringOption(args, "value-column"),
   };
-  const format = formatOf(args);
+  const format = parseFormat(args);
   const hasFormatOptions = [format, ...Object.values(columns)].some((option) => option !== undefined);
   return {
     ...columns,
@@ -327,14 +351,14 @@ export async function mappingOf(args: CommandLine, maxEntryBytes: number): Promi
       ? format
       : hasFormatOptions
       ? "other"
-      : await originOf(args),
-    hasEmptyValues: args.values.txn !== true,
+      : await detectOrigin(args),
+    allowsEmptyValues: args.values.txn !== true,
     maxEntryBytes,
   };
 }
 
 /** Returns "export" if the file has an export manifest. */
-async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
+async function detectOrigin({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
   const manifest = await readExportManifest(path).catch((error) => {
     // FILE.info may belong to another program.
     if (!(error instanceof InputError)) throw error;
@@ -345,31 +369,31 @@ async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export
   return manifest === undefined ? undefined : "export";
 }
 
-function hintsOf(args: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
-  const format = formatOf(args);
-  const separatorOption = textOf(args, "separator");
+function parseFileHints(args: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
+  const format = parseFormat(args);
+  const separatorOption = getStringOption(args, "separator");
   const separator = separatorOption === "\\t" || separatorOption === "tab" ? "\t" : separatorOption;
   if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
     throw new UsageError(`--separator is "${separatorOption}", expected one character, or tab`);
   }
-  const isHeadless = args.values["no-header"] === true;
-  const headerLine = numberOf(args, "header-line");
-  if (isHeadless && headerLine !== undefined) {
+  const isHeaderless = args.values["no-header"] === true;
+  const headerLine = getNumberOption(args, "header-line");
+  if (isHeaderless && headerLine !== undefined) {
     throw new UsageError("--header-line cannot be combined with --no-header");
   }
   return {
     format: format === undefined ? undefined : FORMATS[format],
     separator: separator ?? (format === "tsv" ? "\t" : undefined),
-    encoding: textOf(args, "encoding"),
+    encoding: getStringOption(args, "encoding"),
     isUnquoted: args.values["no-quotes"] === true,
-    isHeadless,
+    isHeaderless,
     headerLine,
     keepsEmptyRows: origin === "export",
   };
 }
 
-function formatOf(args: CommandLine): string | undefined {
-  const format = textOf(args, "format")?.toLowerCase();
+function parseFormat(args: CommandLine): string | undefined {
+  const format = getStringOption(args, "format")?.toLowerCase();
   if (format === undefined || Object.hasOwn(FORMATS, format)) return format;
   throw new UsageError(`--format is "${format}", expected ${Object.keys(FORMATS).join(", ")}`);
 }

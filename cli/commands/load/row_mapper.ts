@@ -17,7 +17,7 @@ export interface RowMapping extends EncodingOptions {
    */
   readonly valueColumn?: string | undefined;
   /** Whether an empty cell may be stored. Empty values of a dump or an export are always stored. */
-  readonly hasEmptyValues: boolean;
+  readonly allowsEmptyValues: boolean;
   readonly maxEntryBytes: number;
 }
 
@@ -48,12 +48,12 @@ export class RowMapper {
   }
 
   /** Maps a row to a key and value. Throws an {@linkcode InputError} with the row's position. */
-  entryOf(row: FileRow, decoding: Decoding): [key: Uint8Array, value: Uint8Array] {
+  toEntry(row: FileRow, decoding: Decoding): [key: Uint8Array, value: Uint8Array] {
     const isBackup = this.isPlain && (row.isObject || this.#mapping.origin === "export");
     try {
       const parts = this.#keyParts.map((part) => {
         if (typeof part !== "string") return part;
-        const bytes = this.#bytesOf(row, part, { use: "key", decoding });
+        const bytes = this.#decodeColumn(row, part, { role: "key", decoding });
         // A row with an empty key column is usually a totals or units row, and its key could collide with
         // others.
         if (bytes.length === 0 && !isBackup) {
@@ -65,8 +65,8 @@ export class RowMapper {
       const key = parts.length === 1 && firstPart !== undefined ? firstPart : concatBytes(...parts);
       const value = this.#valueColumn === undefined
         ? parseBytes(row.toJson(this.#mapping.maxEntryBytes), "text")
-        : this.#bytesOf(row, this.#valueColumn, { use: "value", decoding });
-      if (value.length === 0 && !this.#mapping.hasEmptyValues && !isBackup) {
+        : this.#decodeColumn(row, this.#valueColumn, { role: "value", decoding });
+      if (value.length === 0 && !this.#mapping.allowsEmptyValues && !isBackup) {
         throw new InputError("the value is empty, which transactions cannot store", row.position);
       }
       return [key, value];
@@ -77,7 +77,7 @@ export class RowMapper {
     }
   }
 
-  /** Feeds the row's key and value to the escape detector. Throws like {@linkcode entryOf}. */
+  /** Feeds the row's key and value to the escape detector. Throws like {@linkcode toEntry}. */
   inspect(row: FileRow, detector: EscapeDetector): void {
     if (this.#mapping.origin === "dump" || this.#mapping.origin === "export") return;
     for (const column of this.columns) {
@@ -86,24 +86,24 @@ export class RowMapper {
     }
   }
 
-  #bytesOf(
+  #decodeColumn(
     row: FileRow,
     column: string,
-    { use, decoding }: { readonly use: "key" | "value"; readonly decoding: Decoding },
+    { role, decoding }: { readonly role: "key" | "value"; readonly decoding: Decoding },
   ): Uint8Array {
     const fallback = column === "key" || column === "value" ? decoding : "text";
     return parseBytes(
-      row.text(column, use),
-      row.encodingOf(column) ?? this.#explicitEncoding(row, use) ?? fallback,
+      row.text(column, role),
+      row.encodingOf(column) ?? this.#explicitEncoding(row, role) ?? fallback,
     );
   }
 
-  #explicitEncoding({ isObject }: FileRow, use: "key" | "value"): TextEncoding | undefined {
+  #explicitEncoding({ isObject }: FileRow, role: "key" | "value"): TextEncoding | undefined {
     const { keys, values, origin } = this.#mapping;
     if (origin === "dump" || origin === "export") return isObject ? "escaped" : "typed";
     // A dump uses the same encoding for keys and values.
     const isDump = isObject && (keys === "escaped" || values === "escaped");
-    return (use === "key" ? keys : values) ?? (isDump ? "escaped" : undefined);
+    return (role === "key" ? keys : values) ?? (isDump ? "escaped" : undefined);
   }
 }
 
@@ -177,7 +177,7 @@ export class EscapeDetector {
     if (hasOtherEscape) this.#firstOtherEscape ??= row.position;
   }
 
-  /** The decoding that fits the rows so far, without the checks of {@linkcode EscapeDetector.decide}. */
+  /** The decoding that fits the rows so far, without the checks of {@linkcode EscapeDetector.resolveDecoding}. */
   get likelyDecoding(): Decoding {
     const hasEscapes = this.#firstByteEscape !== undefined || this.#firstOtherEscape !== undefined;
     const isDump = this.#looksLikeDump && this.#firstLiteralBackslash === undefined && !this.#isTable;
@@ -188,7 +188,7 @@ export class EscapeDetector {
    * Returns the decoding, or undefined if "text" and "escaped" are equivalent for the rows so far. Throws if
    * the file is ambiguous.
    */
-  decide(): Decoding | undefined {
+  resolveDecoding(): Decoding | undefined {
     if (this.#firstByteEscape === undefined) {
       return (this.#firstLiteralBackslash ?? this.#firstOtherEscape) === undefined
         ? undefined

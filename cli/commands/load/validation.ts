@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { CommandLine } from "../../args/options.ts";
-import { isHazardousKey, valueHazardOf } from "../../client/data_mode.ts";
-import { sizeErrorOf, type SizeLimits } from "../../client/limits.ts";
+import { isUnsafeRawKey, unsafeValueReason } from "../../client/data_mode.ts";
+import { sizeLimitError, type SizeLimits } from "../../client/limits.ts";
 import { formatInline } from "../../formats/encoding.ts";
 import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { FileRow } from "../../formats/rows.ts";
-import { table } from "../../terminal/output.ts";
+import { formatTable } from "../../terminal/output.ts";
 import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 
 const MAX_TRACKED_KEYS = 5_000_000;
@@ -18,40 +18,42 @@ const PREVIEW_CHARS = 60;
 /** Validates rows before they are written, without retaining them. */
 export class RowValidator {
   readonly #mapper: RowMapper;
-  readonly #escapes: EscapeDetector;
+  readonly #escapeDetector: EscapeDetector;
   readonly #args: CommandLine;
   readonly #limits: SizeLimits;
-  #seenKeys: SeenKeys | undefined;
+  #fingerprints: KeyFingerprintSet | undefined;
   #allowsDuplicates = false;
-  #duplicates = 0;
-  rows = 0;
-  firstTtl: TextPosition | undefined;
+  #duplicateCount = 0;
+  rowCount = 0;
+  firstTtlPosition: TextPosition | undefined;
   /** The first key of a raw load that is unsafe on a cluster with transactions. */
-  hazardousKey: Uint8Array | undefined;
+  firstUnsafeKey: Uint8Array | undefined;
 
   constructor(
     mapper: RowMapper,
-    escapes: EscapeDetector,
+    escapeDetector: EscapeDetector,
     { args, limits }: { readonly args: CommandLine; readonly limits: SizeLimits },
   ) {
     this.#args = args;
     this.#mapper = mapper;
-    this.#escapes = escapes;
+    this.#escapeDetector = escapeDetector;
     this.#limits = limits;
   }
 
   /** Throws if the row cannot be stored or has a duplicate key. In a dump, duplicates are only counted. */
   add(row: FileRow): void {
-    this.#mapper.inspect(row, this.#escapes);
-    const entry = this.#entryOf(row);
-    const errorMessage = sizeErrorOf(entry, this.#limits) ?? valueHazardOf(this.#args, entry[1]);
+    this.#mapper.inspect(row, this.#escapeDetector);
+    const entry = this.#toEntry(row);
+    const errorMessage = sizeLimitError(entry, this.#limits) ?? unsafeValueReason(this.#args, entry[1]);
     if (errorMessage !== undefined) throw new InputError(errorMessage, row.position);
-    if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.position;
-    if (this.#args.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
-    this.rows++;
+    if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtlPosition ??= row.position;
+    if (this.#args.values.txn !== true && isUnsafeRawKey(entry[0])) this.firstUnsafeKey ??= entry[0];
+    this.rowCount++;
     this.#allowsDuplicates = row.isObject && this.#mapper.isPlain;
-    this.#seenKeys ??= new SeenKeys(this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS);
-    const firstLine = this.#seenKeys.add(entry[0], row.position.line);
+    this.#fingerprints ??= new KeyFingerprintSet(
+      this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS,
+    );
+    const firstLine = this.#fingerprints.add(entry[0], row.position.line);
     if (firstLine === undefined) return;
     if (!this.#allowsDuplicates) {
       throw new InputError(
@@ -59,14 +61,14 @@ export class RowValidator {
         row.position,
       );
     }
-    this.#duplicates++;
+    this.#duplicateCount++;
   }
 
-  #entryOf(row: FileRow): [key: Uint8Array, value: Uint8Array] {
+  #toEntry(row: FileRow): [key: Uint8Array, value: Uint8Array] {
     try {
-      return this.#mapper.entryOf(row, this.#escapes.likelyDecoding);
+      return this.#mapper.toEntry(row, this.#escapeDetector.likelyDecoding);
     } catch (error) {
-      const { encodingConflictMessage } = this.#escapes;
+      const { encodingConflictMessage } = this.#escapeDetector;
       if (!(error instanceof InputError) || encodingConflictMessage === undefined) throw error;
       throw new InputError(`${error.message}; ${encodingConflictMessage}`, error.position);
     }
@@ -74,12 +76,14 @@ export class RowValidator {
 
   /** Prints warnings about the validated rows to standard error. */
   report(): void {
-    const { warning } = this.#escapes;
+    const { warning } = this.#escapeDetector;
     if (warning !== undefined) console.error(`(${warning})`);
-    const isFull = this.#seenKeys?.isFull === true;
-    if (this.#duplicates > 0) {
+    const isFull = this.#fingerprints?.isFull === true;
+    if (this.#duplicateCount > 0) {
       console.error(
-        `(${isFull ? "at least " : ""}${this.#duplicates} rows overwrite an earlier row with the same key)`,
+        `(${
+          isFull ? "at least " : ""
+        }${this.#duplicateCount} rows overwrite an earlier row with the same key)`,
       );
     }
     if (isFull && !this.#allowsDuplicates) {
@@ -103,7 +107,7 @@ export class Preview {
   }
 
   toString(): string {
-    return table(["key", "value"], this.#cells);
+    return formatTable(["key", "value"], this.#cells);
   }
 }
 
@@ -121,7 +125,7 @@ function truncateForDisplay(bytes: Uint8Array): string {
  * It stores randomly seeded 64-bit fingerprints. With 5 million keys, about one run in a million reports a
  * false duplicate; a rerun uses new seeds.
  */
-export class SeenKeys {
+export class KeyFingerprintSet {
   readonly #seeds = crypto.getRandomValues(new Int32Array(2));
   readonly #capacity: number;
   /**

@@ -17,15 +17,15 @@ export interface RecordedSpan {
 /** A tracer that records spans as a tree. A new span becomes a child of the active span. */
 export class SpanRecorder implements TracerLike {
   readonly roots: RecordedSpan[] = [];
-  readonly #active = new AsyncLocalStorage<RecordedSpan>();
+  readonly #activeSpan = new AsyncLocalStorage<RecordedSpan>();
 
   startSpan(name: string, options?: SpanStart): SpanLike {
-    return spanHandleOf(this.#record(name, options));
+    return createSpanHandle(this.#record(name, options));
   }
 
   startActiveSpan<T>(name: string, options: SpanStart, work: (span: SpanLike) => T): T {
     const span = this.#record(name, options);
-    return this.#active.run(span, () => work(spanHandleOf(span)));
+    return this.#activeSpan.run(span, () => work(createSpanHandle(span)));
   }
 
   #record(name: string, { attributes = {}, startTime = Date.now() }: SpanStart = {}): RecordedSpan {
@@ -38,12 +38,12 @@ export class SpanRecorder implements TracerLike {
       events: [],
       children: [],
     };
-    (this.#active.getStore()?.children ?? this.roots).push(span);
+    (this.#activeSpan.getStore()?.children ?? this.roots).push(span);
     return span;
   }
 }
 
-function spanHandleOf(span: RecordedSpan): SpanLike {
+function createSpanHandle(span: RecordedSpan): SpanLike {
   return {
     setAttribute: (name, value) => {
       span.attributes[name] = value;

@@ -3,12 +3,12 @@
 
 import type { Client, TracerLike } from "../../../mod.ts";
 import { UsageError } from "../../args/arguments.ts";
-import { type CommandLine, numberOf, rangeOf } from "../../args/options.ts";
-import { storeOf } from "../../client/data_store.ts";
+import { type CommandLine, getNumberOption, parseRange } from "../../args/options.ts";
+import { createDataStore } from "../../client/data_store.ts";
 import { parseBytes } from "../../formats/encoding.ts";
-import { json, type Print } from "../../terminal/output.ts";
+import { formatJson, type Print } from "../../terminal/output.ts";
 import { type RecordedSpan, SpanRecorder } from "./span_recorder.ts";
-import { endOf, latencyBreakdown, waterfall } from "./waterfall.ts";
+import { endTimeOf, latencyBreakdown, renderWaterfall } from "./waterfall.ts";
 
 /** Performs the read and returns whether it found data. */
 type TracedRead = (client: Client) => Promise<boolean>;
@@ -20,18 +20,18 @@ type TracedRead = (client: Client) => Promise<boolean>;
  */
 export async function trace(
   args: CommandLine,
-  open: (tracer: TracerLike) => Promise<Client>,
+  connectClient: (tracer: TracerLike) => Promise<Client>,
   print: Print,
 ): Promise<number> {
-  const read = readOf(args);
+  const read = createTracedRead(args);
   const recorder = new SpanRecorder();
   let isFound = true;
   try {
-    const client = await open(recorder);
+    const client = await connectClient(recorder);
     try {
-      for (let n = 0; n <= LATER_READS; n++) {
+      for (let n = 0; n <= WARM_READ_COUNT; n++) {
         isFound = await recorder.startActiveSpan(
-          n === 0 ? FIRST_READ_SPAN : LATER_READ_SPAN,
+          n === 0 ? COLD_READ_SPAN : WARM_READ_SPAN,
           {},
           async (span) => {
             try {
@@ -51,8 +51,8 @@ export async function trace(
     throw error;
   } finally {
     const output = args.isJson
-      ? recorder.roots.map((span) => json(jsonOf(span, span.startedAt)))
-      : withMedianRead(recorder.roots).map((span) => `${waterfall(span)}\n`);
+      ? recorder.roots.map((span) => formatJson(spanToJson(span, span.startedAt)))
+      : withMedianRead(recorder.roots).map((span) => `${renderWaterfall(span)}\n`);
     if (output.length > 0) await print(output.join("\n").trimEnd());
   }
   if (!isFound) console.error("not found");
@@ -61,53 +61,56 @@ export async function trace(
 
 /** Keeps only the median of the later reads. */
 function withMedianRead(spans: readonly RecordedSpan[]): RecordedSpan[] {
-  const durationMs = (span: RecordedSpan): number => endOf(span) - span.startedAt;
-  const laterReads = spans.filter(({ name }) => name === LATER_READ_SPAN).sort((a, b) =>
+  const durationMs = (span: RecordedSpan): number => endTimeOf(span) - span.startedAt;
+  const warmReads = spans.filter(({ name }) => name === WARM_READ_SPAN).sort((a, b) =>
     durationMs(a) - durationMs(b)
   );
   return [
-    ...spans.filter(({ name }) => name !== LATER_READ_SPAN),
-    ...laterReads.slice(laterReads.length >> 1).slice(0, 1),
+    ...spans.filter(({ name }) => name !== WARM_READ_SPAN),
+    ...warmReads.slice(warmReads.length >> 1).slice(0, 1),
   ];
 }
 
-function readOf(args: CommandLine): TracedRead {
-  const limit = numberOf(args, "limit") ?? SCAN_LIMIT;
+function createTracedRead(args: CommandLine): TracedRead {
+  const limit = getNumberOption(args, "limit") ?? SCAN_LIMIT;
   if (args.command === "trace get") {
     const keys = args.operands.map((text) => parseBytes(text, args.keyEncoding));
     const [firstKey] = keys;
     // Use Get rather than a BatchGet of one key.
     if (keys.length === 1 && firstKey !== undefined) {
-      return async (client) => await storeOf(client, args).get(firstKey) !== undefined;
+      return async (client) => await createDataStore(client, args).get(firstKey) !== undefined;
     }
     return async (client) => {
-      const values = await storeOf(client, args).batchGet(keys);
+      const values = await createDataStore(client, args).batchGet(keys);
       return keys.every((key) => values.get(key) !== undefined);
     };
   }
-  const range = rangeOf(args) ?? {};
+  const range = parseRange(args) ?? {};
   return async (client) => {
-    const entries = await storeOf(client, args).scan(range, { limit, reverse: args.values.reverse === true });
+    const entries = await createDataStore(client, args).scan(range, {
+      limit,
+      reverse: args.values.reverse === true,
+    });
     return (await entries.toArray()).length > 0;
   };
 }
 
 /** The `--json` form of a span, with times relative to the root span. */
-function jsonOf(span: RecordedSpan, rootStartedAt: number): Record<string, unknown> {
+function spanToJson(span: RecordedSpan, rootStartedAt: number): Record<string, unknown> {
   const { name, startedAt, hasFailed, attributes, events, children } = span;
   return {
     name,
     atMs: startedAt - rootStartedAt,
-    tookMs: endOf(span) - startedAt,
+    tookMs: endTimeOf(span) - startedAt,
     hasFailed,
     attributes,
     marks: events.map(({ name, at }) => ({ name, atMs: at - rootStartedAt })),
-    parts: children.map((child) => jsonOf(child, rootStartedAt)),
+    parts: children.map((child) => spanToJson(child, rootStartedAt)),
     ...startedAt === rootStartedAt ? { spentMs: Object.fromEntries(latencyBreakdown(span)) } : {},
   };
 }
 
 const SCAN_LIMIT = 100;
-const FIRST_READ_SPAN = "first read";
-const LATER_READ_SPAN = "later read";
-const LATER_READS = 5;
+const COLD_READ_SPAN = "first read";
+const WARM_READ_SPAN = "later read";
+const WARM_READ_COUNT = 5;

@@ -1,21 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { table } from "../../terminal/output.ts";
+import { formatTable } from "../../terminal/output.ts";
 import type { RecordedSpan } from "./span_recorder.ts";
 
 /** Renders a span and its descendants, one per row, each with a timeline bar. */
-export function waterfall(root: RecordedSpan, barWidth = 40): string {
-  const totalMs = endOf(root) - root.startedAt;
-  const rows = rowsOf(root, 0).map(({ span, depth }) => [
+export function renderWaterfall(root: RecordedSpan, barWidth = 40): string {
+  const totalMs = endTimeOf(root) - root.startedAt;
+  const rows = flattenSpans(root, 0).map(({ span, depth }) => [
     `${"  ".repeat(depth)}${span.name}`,
-    detailsOf(span),
+    formatDetails(span),
     formatMs(span.startedAt - root.startedAt),
-    formatMs(endOf(span) - span.startedAt),
-    barOf(span, { startedAt: root.startedAt, totalMs, barWidth }),
+    formatMs(endTimeOf(span) - span.startedAt),
+    renderBar(span, { startedAt: root.startedAt, totalMs, barWidth }),
   ]);
   const breakdown = latencyBreakdown(root).filter(([, ms]) => formatMs(ms) !== "0.0");
   const summary = breakdown.map(([category, ms]) => `${category} ${formatMs(ms)}`).join(", ");
-  return `${table(["", "", "at ms", "took ms", ""], alignRight(rows))}\n${formatMs(totalMs)} ms: ${summary}`;
+  return `${formatTable(["", "", "at ms", "took ms", ""], alignRight(rows))}\n${
+    formatMs(totalMs)
+  } ms: ${summary}`;
 }
 
 interface Row {
@@ -23,14 +25,14 @@ interface Row {
   readonly depth: number;
 }
 
-function rowsOf(span: RecordedSpan, depth: number): Row[] {
+function flattenSpans(span: RecordedSpan, depth: number): Row[] {
   const children = [...span.children].sort((a, b) => a.startedAt - b.startedAt);
-  return [{ span, depth }, ...children.flatMap((child) => rowsOf(child, depth + 1))];
+  return [{ span, depth }, ...children.flatMap((child) => flattenSpans(child, depth + 1))];
 }
 
 /** The server, region and error of a span. */
-function detailsOf({ attributes, hasFailed }: RecordedSpan): string {
-  const { [ADDRESS]: address, [PORT]: port } = attributes;
+function formatDetails({ attributes, hasFailed }: RecordedSpan): string {
+  const { [ADDRESS_ATTRIBUTE]: address, [PORT_ATTRIBUTE]: port } = attributes;
   const region = attributes["tikv.region.id"];
   const texts = [
     address === undefined ? undefined : port === undefined ? `${address}` : `${address}:${port}`,
@@ -42,10 +44,10 @@ function detailsOf({ attributes, hasFailed }: RecordedSpan): string {
   return texts.filter((text) => text !== undefined).join(" ");
 }
 
-const ADDRESS = "server.address";
-const PORT = "server.port";
+const ADDRESS_ATTRIBUTE = "server.address";
+const PORT_ATTRIBUTE = "server.port";
 
-function barOf(
+function renderBar(
   span: RecordedSpan,
   { startedAt, totalMs, barWidth }: {
     readonly startedAt: number;
@@ -55,14 +57,14 @@ function barOf(
 ): string {
   const cellOffset = (at: number): number =>
     totalMs === 0 ? 0 : Math.max(0, (at - startedAt) / totalMs * barWidth);
-  const first = Math.min(barWidth - 1, Math.floor(cellOffset(span.startedAt)));
-  const end = Math.min(barWidth, Math.max(first + 1, Math.ceil(cellOffset(endOf(span)))));
+  const startColumn = Math.min(barWidth - 1, Math.floor(cellOffset(span.startedAt)));
+  const end = Math.min(barWidth, Math.max(startColumn + 1, Math.ceil(cellOffset(endTimeOf(span)))));
   // Draw the time in the send queue in a lighter shade.
   const sentColumn = Math.min(
     end - 1,
-    Math.max(first, Math.floor(cellOffset(sentAtOf(span) ?? span.startedAt))),
+    Math.max(startColumn, Math.floor(cellOffset(sentAtOf(span) ?? span.startedAt))),
   );
-  return " ".repeat(first) + "░".repeat(sentColumn - first) + "█".repeat(end - sentColumn);
+  return " ".repeat(startColumn) + "░".repeat(sentColumn - startColumn) + "█".repeat(end - sentColumn);
 }
 
 function formatMs(ms: number): string {
@@ -99,27 +101,27 @@ export function latencyBreakdown(root: RecordedSpan): [use: LatencyCategory, ms:
   const spans = withDepth(root, 0);
   const boundaries = spans.flatMap((
     { span },
-  ) => [span.startedAt, endOf(span), ...span.events.map(({ at }) => at)]);
-  const edgesInRoot = boundaries.filter((at) => at >= root.startedAt && at <= endOf(root));
-  const times = [...new Set(edgesInRoot)].sort((a, b) => a - b);
+  ) => [span.startedAt, endTimeOf(span), ...span.events.map(({ at }) => at)]);
+  const boundariesInRoot = boundaries.filter((at) => at >= root.startedAt && at <= endTimeOf(root));
+  const times = [...new Set(boundariesInRoot)].sort((a, b) => a - b);
   const totals = new Map<LatencyCategory, number>();
   times.slice(1).forEach((endTime, index) => {
-    const from = times[index] ?? endTime;
+    const startTime = times[index] ?? endTime;
     // Attribute each interval to the innermost active span.
-    const activeSpans = spans.filter(({ span }) => span.startedAt <= from && endOf(span) >= endTime);
-    const { span } = activeSpans.reduce((best, candidate) =>
-      candidate.depth >= best.depth ? candidate : best
+    const activeSpans = spans.filter(({ span }) => span.startedAt <= startTime && endTimeOf(span) >= endTime);
+    const { span } = activeSpans.reduce((innermost, candidate) =>
+      candidate.depth >= innermost.depth ? candidate : innermost
     );
-    const category = categoryOf(span, from);
-    totals.set(category, (totals.get(category) ?? 0) + endTime - from);
+    const category = categoryOf(span, startTime);
+    totals.set(category, (totals.get(category) ?? 0) + endTime - startTime);
   });
   return [...totals].sort(([, a], [, b]) => b - a);
 }
 
 /** Returns a span's end time. For an unfinished span, uses the time of its last event or child. */
-export function endOf(span: RecordedSpan): number {
+export function endTimeOf(span: RecordedSpan): number {
   return span.endedAt ??
-    Math.max(span.startedAt, ...span.events.map(({ at }) => at), ...span.children.map(endOf));
+    Math.max(span.startedAt, ...span.events.map(({ at }) => at), ...span.children.map(endTimeOf));
 }
 
 /** Returns when a request left the send queue; undefined if the span has no `sent` event. */

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { readBackup } from "../../../cli/backup/catalog.ts";
 import { verifyFiles } from "../../../cli/backup/files.ts";
 import { filesOf } from "../../../cli/backup/manifest.ts";
-import { TAIL } from "../../../cli/backup/names.ts";
+import { TAIL_FILE } from "../../../cli/backup/names.ts";
 import {
   assertExit,
   flipBit,
@@ -162,7 +162,7 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
         await rm(copy, { recursive: true, force: true });
         await cp(baseCopy, copy, { recursive: true });
         await cp(join(manifest, "manifest.json"), join(copy, "manifest.json"));
-        await cp(join(tail, TAIL), join(copy, TAIL));
+        await cp(join(tail, TAIL_FILE), join(copy, TAIL_FILE));
         await tikvOk("backup", "verify", copy);
         const out = await tikvOk(
           ...fx.at,
@@ -183,7 +183,9 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
 test("backup runs without new changes add no files and never modify sealed files", async () => {
   await using fx = await startBackupFixture();
   const contents = async (): Promise<unknown> => {
-    const names = (await readdir(fx.directory)).filter((name) => name !== TAIL && name !== "manifest.json")
+    const names = (await readdir(fx.directory)).filter((name) =>
+      name !== TAIL_FILE && name !== "manifest.json"
+    )
       .sort();
     return await Promise.all(names.map(async (name) => [name, await readFile(join(fx.directory, name))]));
   };
@@ -252,7 +254,7 @@ test("a running backup replaces a lost snapshot, and fails if its tail file is d
   assertExit(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
   await until(async () => (await readManifest(directory)).snapshots.length > 1, "a new snapshot", 120_000);
   await untilRestorable(directory, await fx.write({ "a/2": "2" }), cli);
-  await rm(join(directory, TAIL));
+  await rm(join(directory, TAIL_FILE));
   assert.equal(await cli.exited, 3);
   assert.match(cli.output, /tail.* was deleted or modified/);
   assertExit(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
 import { test } from "node:test";
-import { connectOptionsOf } from "../../../cli/args/options.ts";
+import { loadConnectOptions } from "../../../cli/args/options.ts";
 import { parseCommandLine } from "../../../cli/args/parse.ts";
 import { connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
@@ -70,7 +70,7 @@ test("the relay logs that its certificate has expired, and uses the renewed one 
 test("while the certificate files are being replaced, a command keeps the last valid ones and warns once", async () => {
   await using fixture = await startTlsFixture();
   using errors = captureErrors();
-  const { tls } = await connectOptionsOf(parseCommandLine(["serve-kv", ...fixture.flags]));
+  const { tls } = await loadConnectOptions(parseCommandLine(["serve-kv", ...fixture.flags]));
   const reload = tls?.reload ?? assert.fail("no reload");
   const renewedIdentity = await fixture.issue();
   assert.equal((await reload()).cert, renewedIdentity.cert);
@@ -86,7 +86,7 @@ test("while the certificate files are being replaced, a command keeps the last v
 test("a long-running command logs each cause of a connection failure once, and logs the reconnection", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   using errors = captureErrors();
-  const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
+  const options = await loadConnectOptions(parseCommandLine(["serve-kv"]));
   await using client = await connect(cluster.pdAddresses, options);
   await client.raw.put("k", "v");
   const { id, address } = cluster.stores()[0] ?? assert.fail();
@@ -109,7 +109,7 @@ test("a long-running command that reaches PD through a load balancer follows a f
   const formerLeader = cluster.pdLeader ?? assert.fail();
   const balancer = await startTcpProxy(cluster.pdAddresses.at(-1) ?? "");
   try {
-    const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
+    const options = await loadConnectOptions(parseCommandLine(["serve-kv"]));
     await using client = await connect(balancer.address, { ...options, dataMode: "txn" });
     const before = await client.pd.timestamp();
     await cluster.transferPdLeader();
@@ -123,7 +123,7 @@ test("a long-running command that reaches PD through a load balancer follows a f
 
 test("only long-running commands log connection failures", async () => {
   const logsFailures = async (...args: string[]): Promise<boolean> =>
-    (await connectOptionsOf(parseCommandLine(args))).observe !== undefined;
+    (await loadConnectOptions(parseCommandLine(args))).observe !== undefined;
   for (
     const args of [["relay"], ["serve-kv"], ["backup", "d"], ["copy"], ["changes"], ["gc", "--every", "10m"]]
   ) {

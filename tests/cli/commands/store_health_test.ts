@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { reserveBytesOf, type StoreDetails, storeFindings } from "../../../cli/commands/doctor/stores.ts";
+import { fetchReserveBytes, type StoreDetails, storeFindings } from "../../../cli/commands/doctor/stores.ts";
 import { parseCommandLine } from "../../../cli/args/parse.ts";
-import { storeOf } from "../../../cli/client/data_store.ts";
+import { createDataStore } from "../../../cli/client/data_store.ts";
 import type { Client } from "../../../mod.ts";
 import type { PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
@@ -77,7 +77,7 @@ test("reserveBytesOf() reads storage.reserve-space, and returns undefined for an
   try {
     const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
     for (const expected of [5 * GIB, 0, undefined]) {
-      assert.equal(await reserveBytesOf(address, undefined), expected);
+      assert.equal(await fetchReserveBytes(address, undefined), expected);
     }
   } finally {
     await new Promise((resolve) => server.close(resolve));
@@ -87,7 +87,7 @@ test("reserveBytesOf() reads storage.reserve-space, and returns undefined for an
 test("transactional deletes of the CLI are allowed on an almost full disk, and puts are not", async () => {
   await using fixture = await CommitFixture.start();
   const client = { transaction: fixture.txns.run.bind(fixture.txns) } as Client;
-  const store = storeOf(client, parseCommandLine(["delete", "--txn"]));
+  const store = createDataStore(client, parseCommandLine(["delete", "--txn"]));
   const key = Uint8Array.of(1);
   await fixture.run(store.batchPut([[key, key]], {}));
   await fixture.run(store.batchDelete([key]));

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { RecordedSpan } from "../../../cli/commands/trace/span_recorder.ts";
-import { latencyBreakdown, waterfall } from "../../../cli/commands/trace/waterfall.ts";
+import { latencyBreakdown, renderWaterfall } from "../../../cli/commands/trace/waterfall.ts";
 import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
@@ -109,7 +109,7 @@ test("latency is attributed to the innermost span, and the waterfall draws each 
     ["store waits", 1],
   ]);
   assert.equal(
-    waterfall(rootSpan, 10),
+    renderWaterfall(rootSpan, 10),
     [
       "                                            at ms  took ms",
       "──────────────────  ──────────────────────  ─────  ───────  ──────────",

@@ -10,10 +10,10 @@ import * as fc from "fast-check";
 import * as kvrpc from "../../../gen/kvrpcpb_pb.ts";
 import * as pdpb from "../../../gen/pdpb_pb.ts";
 import * as tikv from "../../../gen/tikvpb_pb.ts";
-import { csvParser } from "../../../cli/formats/csv.ts";
+import { createCsvParser } from "../../../cli/formats/csv.ts";
 import { InputError } from "../../../cli/formats/input.ts";
-import { jsonParser } from "../../../cli/formats/json.ts";
-import { type RecordParser, recordsOf } from "../../../cli/formats/records.ts";
+import { createJsonParser } from "../../../cli/formats/json.ts";
+import { parseRecords, type RecordParser } from "../../../cli/formats/records.ts";
 import { parseHex } from "../../../src/bytes/hex.ts";
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { decodeBytes, encodeBytes } from "../../../src/bytes/memcomparable.ts";
@@ -66,7 +66,7 @@ async function parseInHalves<T>(text: string, parser: RecordParser<T>): Promise<
     yield text.slice(0, half);
     yield text.slice(half);
   };
-  for await (const _ of recordsOf(pieces(), parser));
+  for await (const _ of parseRecords(pieces(), parser));
 }
 
 const { cert, key } = createAuthority().issue();
@@ -131,8 +131,8 @@ const TARGETS: Readonly<Record<string, Target>> = {
     ["tikv://pd1:2379,[::1]:2379?keyspaceName=orders&disableGC=true", "http://a.b:1,c", "127.0.0.1:2379"],
     (text) => parsePdAddresses(splitTikvUrl(text).endpoints),
   ),
-  "CSV rows": textTarget(ROWS, (text) => parseInHalves(text, csvParser({ separator: "," }))),
-  "JSON rows": textTarget(JSON_ROWS, (text) => parseInHalves(text, jsonParser())),
+  "CSV rows": textTarget(ROWS, (text) => parseInHalves(text, createCsvParser({ separator: "," }))),
+  "JSON rows": textTarget(JSON_ROWS, (text) => parseInHalves(text, createJsonParser())),
   "hexadecimal bytes": textTarget(["00ff10", "ABCDEF"], parseHex),
   "region keys": {
     samples: [
