@@ -5,7 +5,7 @@ import process from "node:process";
 import type { DialTarget } from "../../mod.ts";
 import { type Clock, systemClock } from "../../src/async/time/clock.ts";
 import { parsePdAddresses, serverAddress } from "../../src/pd/connection/address.ts";
-import { RESOURCE_MANAGERS, ROUTERS } from "../../src/pd/microservices/service_nodes.ts";
+import { RESOURCE_MANAGERS, ROUTERS } from "../../src/pd/microservices/microservice_client.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { isRelayToken, RELAY_TOKEN_FORMAT } from "../../src/rpc/edge/relay_protocol.ts";
 import { parseAddress } from "../../src/rpc/http2/address.ts";

@@ -32,7 +32,7 @@ import {
 import { checkUpdate, type PdDynamicOptions, type PdOptions, resolvePdSettings } from "./options.ts";
 import { openPdCore, type PdCore, PdService } from "./service.ts";
 import { parsePdAddresses } from "./connection/address.ts";
-import type { PdOperationRunner } from "./connection/link.ts";
+import type { PdOperationRunner } from "./connection/connection.ts";
 import { createPdRunner } from "./runner.ts";
 import type { PdRegion, PdStore } from "./metadata/region.ts";
 import {
@@ -44,7 +44,7 @@ import { loadClusterInfo, type PdClusterInfo } from "./microservices/service_mod
 import type { SnapshotBound } from "./api/safe_points.ts";
 import { splitAndScatter, splitAtKeys, type StoreSplit } from "./metadata/split.ts";
 import { PdStorage } from "./api/storage.ts";
-import type { PdStorageRevision } from "./api/storage_calls.ts";
+import type { PdStorageRevision } from "./api/meta_storage_client.ts";
 import { type StorageWatch, watchStorage } from "./api/storage_watch.ts";
 
 /** Options for {@linkcode Pd.region}. */

@@ -66,7 +66,7 @@ export type {
   PdStorageEntries,
   PdStorageRevision,
   PdStorageWrite,
-} from "./api/storage_calls.ts";
+} from "./api/meta_storage_client.ts";
 export type { PdPeer, PdRegion, PdStore, PdStoreReport } from "./metadata/region.ts";
 export type {
   PdBurst,

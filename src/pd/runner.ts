@@ -4,7 +4,7 @@ import { withNestedJson } from "../bytes/json_form.ts";
 import * as schema from "../config/schema.ts";
 import { type CallEnvironment, runOperation, spanOf } from "../observe/lifecycle.ts";
 import type { CallOptions } from "../types.ts";
-import type { PdOperationCall, PdOperationRunner } from "./connection/link.ts";
+import type { PdOperationCall, PdOperationRunner } from "./connection/connection.ts";
 import type { PdCore } from "./service.ts";
 import type { Operation } from "../async/operation/operation.ts";
 

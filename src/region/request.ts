@@ -13,7 +13,7 @@ import type { RequestUnits } from "../pd/resource_control/request_units.ts";
 import { type AttemptRecord, findAttemptRecord } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
-import { HIGH_TASK_PRIORITY } from "../rpc/batch/lane.ts";
+import { HIGH_TASK_PRIORITY } from "../rpc/batch/stream_pool.ts";
 import {
   type ContextFields,
   encodeFields,

@@ -225,7 +225,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "An oversized response makes the other writes of its batch undetermined",
     from: "a943799",
     patches: [{
-      file: "src/rpc/batch/large_batch.ts",
+      file: "src/rpc/batch/oversized_batch.ts",
       text: "this.#shouldCopyField = tag !== RESPONSES_TAG || length <= this.#maxResponseBytes;",
       replacement:
         'if (tag === RESPONSES && length > this.#maxResponseBytes) throw malformedError("it is too large");',

@@ -30,7 +30,7 @@ import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
 import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { assertMonotonic, type PdGcBarrier, type PdGcState, type ScopedGcClient } from "../../pd/api/gc.ts";
-import type { PdOperationCall } from "../../pd/connection/link.ts";
+import type { PdOperationCall } from "../../pd/connection/connection.ts";
 import { runPdSubOperation } from "../../pd/runner.ts";
 import { runSubranges } from "../../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../../observe/lifecycle.ts";

@@ -5,14 +5,14 @@ import * as compact from "../../../gen/compact.ts";
 import { EventType } from "../../../gen/pdpb_pb.ts";
 import { type CallOptions, type Timestamp, timestampOf } from "../../types.ts";
 import { headerToError, isUnimplemented } from "../errors.ts";
-import type { PdCall, PdConnection, PdOperationRunner } from "../connection/link.ts";
+import type { PdCall, PdConnection, PdOperationRunner } from "../connection/connection.ts";
 import type { Tso } from "../tso/tso.ts";
 import { prefixEnd } from "../../bytes/key_range.ts";
 import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
 import { checkNames, namesOf } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { type StorageWatcher, WATCH_OPTIONS } from "./storage.ts";
-import type { PdStorageRevision } from "./storage_calls.ts";
+import type { PdStorageRevision } from "./meta_storage_client.ts";
 
 /** One entry of the global configuration. */
 export interface PdConfigItem {

@@ -15,7 +15,7 @@ import { loadSafePoints, publishSafePoint } from "./safe_points.ts";
 import { KeyspaceClient } from "./keyspaces.ts";
 import { withLeaderVersion } from "./leader_version.ts";
 import { isUnimplemented, PdError } from "../errors.ts";
-import type { PdCall, PdConnection, PdOperationRunner } from "../connection/link.ts";
+import type { PdCall, PdConnection, PdOperationRunner } from "../connection/connection.ts";
 import { assertPdSupports, withRequiredVersion } from "../connection/rpc_versions.ts";
 import {
   advanceGcWorkerSafePoint,

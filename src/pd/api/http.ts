@@ -10,7 +10,7 @@ import { TikvError } from "../../errors.ts";
 import { checkNames, namesOf } from "../../config/checks.ts";
 import type { KeyModeCheck } from "../metadata/key_mode.ts";
 import { PdHttpError } from "../errors.ts";
-import type { PdConnection, PdOperationCall, PdOperationRunner } from "../connection/link.ts";
+import type { PdConnection, PdOperationCall, PdOperationRunner } from "../connection/connection.ts";
 import type { CallOptions } from "../../types.ts";
 
 /** A hot region, as reported by its leader. */

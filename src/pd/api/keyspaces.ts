@@ -4,7 +4,7 @@ import * as compact from "../../../gen/compact.ts";
 import { type KeyspaceMeta, KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import { TikvError } from "../../errors.ts";
 import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
-import type { PdCall, PdConnection, PdOperationRunner } from "../connection/link.ts";
+import type { PdCall, PdConnection, PdOperationRunner } from "../connection/connection.ts";
 import { checkNumber } from "../../config/checks.ts";
 import type { CallOptions } from "../../types.ts";
 

@@ -2,7 +2,7 @@
 
 import { TikvError } from "../../errors.ts";
 import type { Membership } from "../connection/members.ts";
-import type { PdCall, PdConnection } from "../connection/link.ts";
+import type { PdCall, PdConnection } from "../connection/connection.ts";
 
 /**
  * Returns the membership with the leader's version filled in. PD omits the version from `GetMembers` and

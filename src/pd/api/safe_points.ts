@@ -4,7 +4,7 @@ import * as compact from "../../../gen/compact.ts";
 import type { Timestamp } from "../../types.ts";
 import { NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { isUnimplemented } from "../errors.ts";
-import type { PdCall, PdConnection } from "../connection/link.ts";
+import type { PdCall, PdConnection } from "../connection/connection.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 
 /** The lower bound of readable snapshots. */

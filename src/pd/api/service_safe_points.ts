@@ -8,7 +8,7 @@ import { utf8Encode } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import { actionOf, PdHttpError } from "../errors.ts";
-import type { PdCall, PdConnection } from "../connection/link.ts";
+import type { PdCall, PdConnection } from "../connection/connection.ts";
 
 /** A service safe point, with the fields of a PD 9 barrier. */
 export interface ServiceSafePoint {

@@ -5,7 +5,7 @@ import { toOwnBytes } from "../../bytes/ownership.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import * as schema from "../../config/schema.ts";
 import type { CallOptions } from "../../types.ts";
-import type { PdOperationRunner } from "../connection/link.ts";
+import type { PdOperationRunner } from "../connection/connection.ts";
 import {
   type MetaStorageClient,
   type PdStorageEntries,
@@ -13,7 +13,7 @@ import {
   type PdStorageWrite,
   storageKey,
   storageRange,
-} from "./storage_calls.ts";
+} from "./meta_storage_client.ts";
 import type { StorageWatch } from "./storage_watch.ts";
 
 /** Options for {@linkcode PdStorage.get}. */

@@ -11,8 +11,13 @@ import { copyTree } from "../../bytes/ownership.ts";
 import { TikvError } from "../../errors.ts";
 import { fromConnectError, singleMessage } from "../connection/channel.ts";
 import { actionOf, hasGenericCode, PdCompactedError, waitBeforeRetry } from "../errors.ts";
-import type { PdConnection } from "../connection/link.ts";
-import type { MetaStorageClient, PdStorageChange, PdStorageRevision, StorageRange } from "./storage_calls.ts";
+import type { PdConnection } from "../connection/connection.ts";
+import type {
+  MetaStorageClient,
+  PdStorageChange,
+  PdStorageRevision,
+  StorageRange,
+} from "./meta_storage_client.ts";
 
 export interface StorageWatch {
   /** The name of the public call, such as `"pd.storage.watch"`. */

@@ -8,7 +8,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { TikvError } from "../../errors.ts";
 import type { PdMeta } from "./meta.ts";
-import type { PdConnection, PdOperationCall } from "../connection/link.ts";
+import type { PdConnection, PdOperationCall } from "../connection/connection.ts";
 import type { PdRegion } from "./region.ts";
 
 /** Rejects unless the view's key encoding is known to match the cluster's data mode. */

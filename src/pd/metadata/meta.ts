@@ -7,8 +7,8 @@ import { isEmptyRange, type KeyRange } from "../../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../../codec/keyspace.ts";
 import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
 import type { CallOptions } from "../../types.ts";
-import type { PdCall, PdConnection } from "../connection/link.ts";
-import type { MicroserviceClient } from "../microservices/service_nodes.ts";
+import type { PdCall, PdConnection } from "../connection/connection.ts";
+import type { MicroserviceClient } from "../microservices/microservice_client.ts";
 import { type PdRegion, type PdStore, regionFromProto, storeFromProto, withStoreStats } from "./region.ts";
 
 export interface PdMetaCall extends PdCall {

@@ -5,7 +5,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import type { PdMeta, PdSplit } from "./meta.ts";
-import type { PdOperationCall } from "../connection/link.ts";
+import type { PdOperationCall } from "../connection/connection.ts";
 import type { PdRegion } from "./region.ts";
 
 /** Splits at ascending keys through the regions' leaders. Returns the regions that start at the keys. */

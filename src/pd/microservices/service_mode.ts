@@ -4,7 +4,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import { runDetached } from "../../async/context.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { serverAddress } from "../connection/address.ts";
-import type { PdCall, PdConnection } from "../connection/link.ts";
+import type { PdCall, PdConnection } from "../connection/connection.ts";
 import * as compact from "../../../gen/compact.ts";
 import { ServiceMode } from "../../../gen/pdpb_pb.ts";
 import { isUnimplemented } from "../errors.ts";

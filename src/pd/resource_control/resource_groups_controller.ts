@@ -4,14 +4,14 @@ import type { Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import type { PdConnection } from "../connection/link.ts";
+import type { PdConnection } from "../connection/connection.ts";
 import {
   acquireTokens,
   createResourceGroupClient,
   type PdResourceGroup,
   type ResourceGroupClient,
 } from "../api/resource_groups.ts";
-import type { MicroserviceClient } from "../microservices/service_nodes.ts";
+import type { MicroserviceClient } from "../microservices/microservice_client.ts";
 import { GroupController, PERIOD_MS, type TokenRequest } from "./group_controller.ts";
 import { consumptionToProto, DEFAULT_WEIGHTS, parseWeights, type RuWeights } from "./request_units.ts";
 import type { PdService } from "../service.ts";

@@ -5,7 +5,7 @@ import { runDetached } from "../../async/context.ts";
 import { DEFAULT_KEYSPACE_ID, NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { TikvError } from "../../errors.ts";
 import { hasPdMessage } from "../errors.ts";
-import type { PdConnection, PdRoute } from "../connection/link.ts";
+import type { PdConnection, PdRoute } from "../connection/connection.ts";
 import type { ServiceModeCache } from "../microservices/service_mode.ts";
 import * as compact from "../../../gen/compact.ts";
 import { firstMatching } from "../connection/members.ts";

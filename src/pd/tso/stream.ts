@@ -16,7 +16,7 @@ import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../../rpc/grpc_status.ts";
 import { fromConnectError } from "../connection/channel.ts";
 import { headerToError, type PdHeaderError, withPdKind } from "../errors.ts";
-import type { PdConnection, PdHeader } from "../connection/link.ts";
+import type { PdConnection, PdHeader } from "../connection/connection.ts";
 import type { TsoRoute } from "./source.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
 import { ProtoWriter } from "../../bytes/writer.ts";

@@ -38,7 +38,7 @@ import { TikvError } from "../../errors.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import { actionOf, hasGenericCode } from "../errors.ts";
-import type { PdConnection } from "../connection/link.ts";
+import type { PdConnection } from "../connection/connection.ts";
 import type { TsoRoute, TsoSource } from "./source.ts";
 import { type DecodedTso, openTsoStream, type TsoStream } from "./stream.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";

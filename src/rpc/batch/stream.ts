@@ -8,7 +8,7 @@ import type { ProtoWriter } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../transport.ts";
 import { type BatchEntry, type EntryContainer, EntryTable } from "./entry.ts";
-import { OversizedBatchFilter } from "./large_batch.ts";
+import { OversizedBatchFilter } from "./oversized_batch.ts";
 import { BatchResponses, writeBatchRequest } from "./wire.ts";
 
 export interface BatchStreamOwner {

@@ -19,7 +19,7 @@ import type {
 import type { ConnectionLost } from "./connection_lost.ts";
 import { toConnectionLost } from "./connection_lost.ts";
 import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "./connector.ts";
-import type { Subchannel, SubchannelWaiter } from "./lane.ts";
+import type { Subchannel, SubchannelWaiter } from "./subchannel.ts";
 import type { Http2ClientSession, SessionCall } from "./session.ts";
 
 export interface CallConfig {

@@ -27,7 +27,7 @@ import { ConnectionLost } from "./connection_lost.ts";
 import { type Connector, type SessionLimits, SocketTracker } from "./connector.ts";
 import { createNativeSession, dial, type SessionFactory } from "./dial.ts";
 import { callHttp, exchangeOverSocket } from "./http1_call.ts";
-import { Subchannel } from "./lane.ts";
+import { Subchannel } from "./subchannel.ts";
 import type { SessionConfig, SessionState } from "./session.ts";
 import { createTlsSource, type TlsSource, type TransportTlsOptions } from "./tls.ts";
 

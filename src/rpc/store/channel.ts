@@ -10,7 +10,7 @@ import {
   BatchStreamPool,
   MAX_BATCH_BYTES,
   type StreamPoolOwner,
-} from "../batch/lane.ts";
+} from "../batch/stream_pool.ts";
 import {
   type BatchResponses,
   encodeUnaryRequest,

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ClientOptions, connect } from "../../../mod.ts";
 import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
-import { HIGH_TASK_PRIORITY } from "../../../src/rpc/batch/lane.ts";
+import { HIGH_TASK_PRIORITY } from "../../../src/rpc/batch/stream_pool.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
 /** Returns the batch sizes of 40 gets that start `gapMs` apart, with a store latency of 20 ms. */

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { redialBackoffMs } from "../../../src/rpc/http2/lane.ts";
+import { redialBackoffMs } from "../../../src/rpc/http2/subchannel.ts";
 import { SESSION_TRANSITIONS } from "../../../src/rpc/http2/session.ts";
 import { parseAddress } from "../../../src/rpc/http2/address.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
 import { Deadline } from "../../../../src/async/time/deadline.ts";
-import { BatchStreamPool } from "../../../../src/rpc/batch/lane.ts";
+import { BatchStreamPool } from "../../../../src/rpc/batch/stream_pool.ts";
 import { acquireBuffer, releaseBuffer } from "../../../../src/rpc/batch/stream.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { StreamHandlers } from "../../../../src/rpc/transport.ts";

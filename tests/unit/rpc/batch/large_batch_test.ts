@@ -4,7 +4,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
-import { type FilteredBatch, OversizedBatchFilter } from "../../../../src/rpc/batch/large_batch.ts";
+import { type FilteredBatch, OversizedBatchFilter } from "../../../../src/rpc/batch/oversized_batch.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { BatchCommandsRequestSchema, BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
 import { Deadline } from "../../../../src/async/time/deadline.ts";
-import { BatchStreamPool } from "../../../../src/rpc/batch/lane.ts";
+import { BatchStreamPool } from "../../../../src/rpc/batch/stream_pool.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { StreamHandlers, Transport } from "../../../../src/rpc/transport.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";

@@ -8,7 +8,7 @@ import { type KeyInput } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import type { Entry } from "../../types.ts";
 import { hasPdMessage, PdCompactedError } from "../errors.ts";
-import type { PdCall, PdConnection, PdOperationCall } from "../connection/link.ts";
+import type { PdCall, PdConnection, PdOperationCall } from "../connection/connection.ts";
 
 /** Entries of PD's storage at one revision. */
 export interface PdStorageEntries {

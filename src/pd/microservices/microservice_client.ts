@@ -14,8 +14,8 @@ import { runDetached } from "../../async/context.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { serverAddress } from "../connection/address.ts";
-import type { PdCall, PdConnection } from "../connection/link.ts";
-import { type MetaStorageClient, storageKey, storageRange } from "../api/storage_calls.ts";
+import type { PdCall, PdConnection } from "../connection/connection.ts";
+import { type MetaStorageClient, storageKey, storageRange } from "../api/meta_storage_client.ts";
 import type { ServiceModeCache } from "./service_mode.ts";
 
 /** A PD microservice whose servers register in MetaStorage. */
