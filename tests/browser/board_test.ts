@@ -25,7 +25,7 @@ test("shared board: each of two pages shows the other's note as text, and the ou
   const exited = once(server, "close");
   try {
     let output = "";
-    server.stdout.setEncoding("utf8").on("data", (part) => output += part);
+    server.stdout.setEncoding("utf8").on("data", (chunk) => output += chunk);
     await until(
       () => /Listening.*\n/.test(output) || server.exitCode !== null,
       "the server starts",
@@ -34,7 +34,7 @@ test("shared board: each of two pages shows the other's note as text, and the ou
     const url = /Listening on (\S+)/.exec(output)?.[1] ?? assert.fail(output);
     await using browser = await startChromium();
     const [ada, bob] = [await browser.open(url), await browser.open(url)];
-    const allShow = async (selector: string, texts: string[]): Promise<void> => {
+    const waitForTexts = async (selector: string, texts: string[]): Promise<void> => {
       const read = `[...document.querySelectorAll("${selector}")].map((element) => element.textContent)`;
       for (const page of [ada, bob]) {
         await until(
@@ -51,17 +51,20 @@ test("shared board: each of two pages shows the other's note as text, and the ou
         }; document.querySelector("button").click()`,
       );
 
-    await allShow("p", ["Live"]);
+    await waitForTexts("p", ["Live"]);
     await add(ada, "Grüße");
-    await allShow("li", ["Grüße"]);
+    await waitForTexts("li", ["Grüße"]);
     await add(bob, "<b>bold</b>");
-    await allShow("li", ["<b>bold</b>", "Grüße"]);
+    await waitForTexts("li", ["<b>bold</b>", "Grüße"]);
     const notified = (): unknown[] =>
       [...output.matchAll(/^notify \w{24} (.*)\n/gm)].map(([, text = ""]) => JSON.parse(text));
     await until(() => notified().length >= 2, "the outbox is delivered", TIMEOUT_MS);
     assert.deepEqual(notified(), ["Grüße", "<b>bold</b>"]);
-    const blank = await fetch(`${url}notes`, { method: "POST", body: " " });
-    assert.deepEqual([blank.status, await blank.text()], [400, "Expected 1 to 200 characters"]);
+    const blankResponse = await fetch(`${url}notes`, { method: "POST", body: " " });
+    assert.deepEqual([blankResponse.status, await blankResponse.text()], [
+      400,
+      "Expected 1 to 200 characters",
+    ]);
   } finally {
     server.kill("SIGKILL");
     await exited;

@@ -28,7 +28,7 @@ export async function startChromium(): Promise<AsyncDisposable & { open(url: str
   ], { stdio: ["ignore", "ignore", "pipe"], timeout: 300_000 });
   const exited = once(browser, "close");
   let output = "";
-  browser.stderr.on("data", (part) => output += String(part));
+  browser.stderr.on("data", (chunk) => output += String(chunk));
   const address = (): string | undefined => /(ws:\/\/\S+)\n/.exec(output)?.[1];
   await Promise.race([
     until(() => address() !== undefined || browser.exitCode !== null, "Chromium starts", 120_000),
@@ -40,15 +40,15 @@ export async function startChromium(): Promise<AsyncDisposable & { open(url: str
   await once(socket, "open");
 
   type Result = { targetId?: string; sessionId?: string; result?: { value?: unknown } };
-  const waiting: ((result: Result) => void)[] = [];
+  const pendingResolvers: ((result: Result) => void)[] = [];
   socket.onmessage = ({ data }) => {
     const { id, result = {} } = JSON.parse(data);
-    waiting[id]?.(result);
+    pendingResolvers[id]?.(result);
   };
-  socket.onclose = () => waiting.forEach((resolve) => resolve({}));
+  socket.onclose = () => pendingResolvers.forEach((resolve) => resolve({}));
   const send = (method: string, params: object, sessionId?: string): Promise<Result> =>
     new Promise((resolve) =>
-      socket.send(JSON.stringify({ id: waiting.push(resolve) - 1, method, params, sessionId }))
+      socket.send(JSON.stringify({ id: pendingResolvers.push(resolve) - 1, method, params, sessionId }))
     );
 
   return {

@@ -17,7 +17,7 @@ const [addresses = "", name = "", seed = "1", apiVersion] = process.argv.slice(2
 /** Unistore does not isolate 1PC and async commit from concurrent readers. */
 const COMMITS: readonly ("2pc" | "auto")[] = process.env["TIKV_CHAOS_SPEC"] ? ["2pc", "auto"] : ["2pc"];
 const violations: string[] = [];
-let isEnded = false;
+let isStopped = false;
 
 /** Runs a call and prints its outcome. */
 async function call(kind: CallRecord["kind"], work: () => Promise<void>): Promise<void> {
@@ -39,28 +39,30 @@ async function call(kind: CallRecord["kind"], work: () => Promise<void>): Promis
 }
 
 /** Writes an increasing counter to a private key and checks each read against the possible values. */
-async function countUp(client: Client, id: number): Promise<void> {
+async function runCounterWorker(client: Client, id: number): Promise<void> {
   const counter = client.raw.sub(`chaos/${name}/`, { key: codec.utf8, value: codec.float64 });
   const key = `${id}`;
-  let least = 0;
+  let lastAcknowledged = 0;
   let last = 0;
   // A store may apply an undetermined write after later ones: a frozen store has both in its socket buffers.
   const undetermined = new Set<number>();
-  while (!isEnded) {
+  while (!isStopped) {
     await call("raw write", async () => {
       last++;
       await counter.put(key, last).catch((error) => {
         if (TikvError.is(error) && error.kind === "undetermined") undetermined.add(last);
         throw error;
       });
-      least = last;
+      lastAcknowledged = last;
     });
     await call("raw read", async () => {
       const value = await counter.get(key) ?? 0;
-      if ((value < least && !undetermined.has(value)) || value > last) {
-        violations.push(`raw ${key} is ${value}, not ${least} to ${last} or one of [${[...undetermined]}]`);
+      if ((value < lastAcknowledged && !undetermined.has(value)) || value > last) {
+        violations.push(
+          `raw ${key} is ${value}, not ${lastAcknowledged} to ${last} or one of [${[...undetermined]}]`,
+        );
       }
-      least = value;
+      lastAcknowledged = value;
     });
     await pause();
   }
@@ -68,7 +70,7 @@ async function countUp(client: Client, id: number): Promise<void> {
 
 /** Transfers money between accounts shared by all processes. */
 async function transfer(client: Client, random: SeededRandom): Promise<void> {
-  while (!isEnded) {
+  while (!isStopped) {
     await call("transaction", () =>
       client.transaction(async (txn) => {
         const accounts = txn.sub(ACCOUNTS_PREFIX, { key: codec.utf8, value: codec.int64 });
@@ -91,7 +93,7 @@ async function pause(): Promise<void> {
 }
 
 process.on("unhandledRejection", (error) => violations.push(`unhandled rejection: ${error}`));
-process.stdin.on("end", () => isEnded = true).resume();
+process.stdin.on("end", () => isStopped = true).resume();
 
 const client = await connect(addresses.split(","), {
   apiVersion: apiVersion === "v2" ? 2 : 1,
@@ -99,7 +101,7 @@ const client = await connect(addresses.split(","), {
   logger: undefined,
 });
 await Promise.all([
-  ...Array.from({ length: apiVersion === "v2" ? RAW_WORKERS : 0 }, (_, id) => countUp(client, id)),
+  ...Array.from({ length: apiVersion === "v2" ? RAW_WORKERS : 0 }, (_, id) => runCounterWorker(client, id)),
   ...Array.from(
     { length: TXN_WORKERS },
     (_, id) => transfer(client, new SeededRandom(Number(seed) * 100 + id)),

@@ -20,7 +20,7 @@ class TsoPoller {
   #isStopped = false;
   #last = 0n;
   #count = 0;
-  #longestMs = 0;
+  #maxLatencyMs = 0;
 
   constructor(pd: Pd) {
     this.#pd = pd;
@@ -34,9 +34,9 @@ class TsoPoller {
       this.#done,
       poll("timestamps arrive", () => Promise.resolve(this.#count >= targetCount || undefined)),
     ]);
-    const longestMs = Math.round(this.#longestMs);
-    this.#longestMs = 0;
-    return longestMs;
+    const maxLatencyMs = Math.round(this.#maxLatencyMs);
+    this.#maxLatencyMs = 0;
+    return maxLatencyMs;
   }
 
   async stop(): Promise<void> {
@@ -48,7 +48,7 @@ class TsoPoller {
     while (!this.#isStopped) {
       const startedAt = performance.now();
       const timestamp = await this.#pd.timestamp({ timeoutMs: 60_000 });
-      this.#longestMs = Math.max(this.#longestMs, performance.now() - startedAt);
+      this.#maxLatencyMs = Math.max(this.#maxLatencyMs, performance.now() - startedAt);
       assert.ok(timestamp > this.#last, `${timestamp} after ${this.#last}`);
       this.#last = timestamp;
       this.#count++;

@@ -4,10 +4,10 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
 /** A checker subprocess that reads one JSON history per line and writes one result per line. */
-export class Checker<History, PorcupineResult> implements AsyncDisposable {
+export class Checker<History, Result> implements AsyncDisposable {
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #lines: AsyncIterator<string>;
-  readonly #ended: Promise<void>;
+  readonly #exited: Promise<void>;
   #stderr = "";
 
   constructor(path: string) {
@@ -16,21 +16,21 @@ export class Checker<History, PorcupineResult> implements AsyncDisposable {
     // An early exit is reported by `request()`, when stdout ends.
     this.#child.stdin.on("error", () => {});
     this.#lines = createInterface({ input: this.#child.stdout, crlfDelay: Infinity })[Symbol.asyncIterator]();
-    this.#ended = new Promise((resolve) =>
+    this.#exited = new Promise((resolve) =>
       this.#child.once("error", () => resolve()).once("close", () => resolve())
     );
   }
 
   /** Checks one history. Calls must not overlap. */
-  async request(history: History): Promise<PorcupineResult> {
+  async request(history: History): Promise<Result> {
     this.#child.stdin.write(`${JSON.stringify(history)}\n`);
     const { done, value } = await this.#lines.next();
     if (done === true) throw new Error(`The checker has exited: ${this.#stderr}`);
-    return JSON.parse(value) as PorcupineResult;
+    return JSON.parse(value) as Result;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#child.stdin.end();
-    await this.#ended;
+    await this.#exited;
   }
 }

@@ -58,7 +58,7 @@ test("no update is lost when this client and client-go increment the same hot ke
       }
     }
   };
-  const workInGo = async (mode: string): Promise<void> => {
+  const runGoWorkload = async (mode: string): Promise<void> => {
     assert.ok(go.state === "built");
     const goProcess = promisify(execFile)(go.path, ["contention"]);
     const plans = Array.from({ length: CALLS / 6 }, nextPlan);
@@ -81,7 +81,7 @@ test("no update is lost when this client and client-go increment the same hot ke
   };
   await Promise.all([
     ...Array.from({ length: 24 }, work),
-    ...["optimistic", "pessimistic"].map(workInGo),
+    ...["optimistic", "pessimistic"].map(runGoWorkload),
     cluster && kill(cluster),
   ]);
 

@@ -47,14 +47,14 @@ export async function elleProgram(): Promise<NativeProgram> {
 /** Groups list accesses by transaction, in Elle's format. */
 export function listTransactions(ops: readonly ListAccess[]): ListTransaction[] {
   const steps = new Map<TxnRecord, ListStep[]>();
-  for (const { txn, list, seen, appends } of ops) {
-    const all = steps.get(txn) ?? [];
-    steps.set(txn, all);
-    all.push({ list, seen });
-    if (appends) all.push({ list, append: txn.id });
+  for (const { txn, list, observed, appends } of ops) {
+    const txnSteps = steps.get(txn) ?? [];
+    steps.set(txn, txnSteps);
+    txnSteps.push({ list, seen: observed });
+    if (appends) txnSteps.push({ list, append: txn.id });
   }
-  return [...steps].map(([{ what, outcome }, all]) => ({
+  return [...steps].map(([{ what, outcome }, txnSteps]) => ({
     outcome: what === "snapshot" || outcome === "committed" ? "ok" : outcome === "failed" ? "fail" : "info",
-    ops: all,
+    ops: txnSteps,
   }));
 }

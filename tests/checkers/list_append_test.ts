@@ -46,7 +46,10 @@ test(
   },
 );
 
-const read = (list: string, ...seen: number[]): ListTransaction["ops"][number] => ({ list, seen });
+const read = (list: string, ...observed: number[]): ListTransaction["ops"][number] => ({
+  list,
+  seen: observed,
+});
 const append = (list: string, value: number): ListTransaction["ops"][number] => ({ list, append: value });
 const ok = (...ops: ListTransaction["ops"]): ListTransaction => ({ outcome: "ok", ops });
 

@@ -24,7 +24,7 @@ export async function rawHistory(
       const seen = new Map<string, string | undefined>();
       for (let step = 0; step < steps; step++) {
         const step = { sim, client: sim.clientOf(worker), sent, seen };
-        operations.push(...await act(step, sim.random.pick(KEYS), `${++values}`));
+        operations.push(...await runOperation(step, sim.random.pick(KEYS), `${++values}`));
         await sim.sleep(30 * sim.random.next());
       }
     }));
@@ -55,7 +55,7 @@ export interface Step {
 }
 
 /** Runs a random operation on the key and returns its history entries. */
-export async function act(step: Step, key: string, value: string): Promise<RawOperation[]> {
+export async function runOperation(step: Step, key: string, value: string): Promise<RawOperation[]> {
   switch (step.sim.random.int(5)) {
     case 0:
     case 1:
@@ -86,29 +86,30 @@ export async function read({ sim, client, seen }: Step, key: string): Promise<Ra
  */
 async function write({ sim, client, sent, seen }: Step, key: string, value: string): Promise<RawOperation[]> {
   const call = sim.tick();
-  const one: RawOperation = { key, kind: "put", value, call };
-  const again = (): RawOperation[] => Array.from({ length: (sent.get(value) ?? 1) - 1 }, () => one);
+  const operation: RawOperation = { key, kind: "put", value, call };
+  const duplicates = (): RawOperation[] =>
+    Array.from({ length: (sent.get(value) ?? 1) - 1 }, () => operation);
   try {
     await client.race(client.client.raw.atomic().put(key, value));
     seen.set(key, value);
-    return [{ ...one, return: sim.tick() }, ...again()];
+    return [{ ...operation, return: sim.tick() }, ...duplicates()];
   } catch (error) {
-    return classifyError(sim, error) === "unknown" ? [one, ...again()] : [];
+    return classifyError(sim, error) === "unknown" ? [operation, ...duplicates()] : [];
   }
 }
 
 async function swap({ sim, client, seen }: Step, key: string, value: string): Promise<RawOperation[]> {
   const call = sim.tick();
   const expect = seen.get(key);
-  const one: RawOperation = { key, kind: "swap", expect, value, call };
+  const operation: RawOperation = { key, kind: "swap", expect, value, call };
   try {
-    const swapping = client.client.raw.atomic().compareAndSwap(key, { expect: expect ?? null, value });
-    const { swapped: isSwapped, previous } = await client.race(swapping);
+    const swapPromise = client.client.raw.atomic().compareAndSwap(key, { expect: expect ?? null, value });
+    const { swapped: isSwapped, previous } = await client.race(swapPromise);
     const found = textOf(previous);
     seen.set(key, isSwapped ? value : found);
-    return [{ ...one, found, isSwapped, return: sim.tick() }];
+    return [{ ...operation, found, isSwapped, return: sim.tick() }];
   } catch (error) {
-    return classifyError(sim, error) === "unknown" ? [one] : [];
+    return classifyError(sim, error) === "unknown" ? [operation] : [];
   }
 }
 

@@ -24,20 +24,20 @@ const program = await elleProgram();
 const options = program.state === "absent" ? { skip: program.reason } : {};
 const path = program.state === "absent" ? "" : program.path;
 const { TIKV_CLUSTER_DIR: folder, TIKV_TRANSACTIONS: transactions = "5000" } = env;
-const ROUND = 250;
+const TXNS_PER_ROUND = 250;
 
 /** Accumulates the results of both checkers. */
 class CheckerResults {
   attempts = 0;
   committed = 0;
-  lockedAhead = 0;
+  preLocked = 0;
   readonly replayAnomalies: string[] = [];
   readonly elleAnomalies: string[] = [];
 
-  async add(elle: Elle, { anomalies, lists, attempts, committed, lockedAhead }: CheckResult): Promise<void> {
+  async add(elle: Elle, { anomalies, lists, attempts, committed, preLocked }: CheckResult): Promise<void> {
     this.attempts += attempts;
     this.committed += committed;
-    this.lockedAhead += lockedAhead;
+    this.preLocked += preLocked;
     this.replayAnomalies.push(...anomalies);
     this.elleAnomalies.push(...(await elle.check("mixed workload", lists, "serializable")).anomalies);
   }
@@ -52,7 +52,7 @@ class CheckerResults {
   }
 
   toString(): string {
-    return `${this.attempts} attempts, ${this.lockedAhead} locked ahead, ${this.committed} committed, ` +
+    return `${this.attempts} attempts, ${this.preLocked} locked ahead, ${this.committed} committed, ` +
       `${this.replayAnomalies.length} anomalies by replay, by Elle: ${
         [...new Set(this.elleAnomalies)].join(", ") || "none"
       }`;
@@ -102,7 +102,8 @@ if (folder) {
     "Elle and the replay checker both find serializability anomalies on a real cluster under snapshot isolation",
     options,
     async () => {
-      (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * ROUND)).assertBothFindAnomalies();
+      (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * TXNS_PER_ROUND))
+        .assertBothFindAnomalies();
     },
   );
 }
@@ -125,17 +126,17 @@ async function runOnCluster(
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
   const results = new CheckerResults();
   const faults = { kills: 0, transfers: 0, merges: 0 };
-  for (let round = 0; round * ROUND < count; round++) {
+  for (let round = 0; round * TXNS_PER_ROUND < count; round++) {
     const prefix = `serializable/${(await client.snapshot()).ts}/`;
     for (const key of ["h", "m"]) await split(prefix + key);
     const isHot = round % 2 === 1;
     const workload = new MixedWorkload(random, { prefix, isolation, isHot });
     let startedCount = 0;
     const work = async (_: unknown, worker: number): Promise<void> => {
-      while (startedCount++ < ROUND) await workload.step(worker < 8 ? client : secondClient);
+      while (startedCount++ < TXNS_PER_ROUND) await workload.step(worker < 8 ? client : secondClient);
     };
     const waitForProgress = async (): Promise<void> => {
-      const next = Math.min(startedCount + 20, ROUND);
+      const next = Math.min(startedCount + 20, TXNS_PER_ROUND);
       await until(() => startedCount >= next, "transactions make progress", 300_000);
     };
     const injectFaults = async (): Promise<void> => {
@@ -152,7 +153,7 @@ async function runOnCluster(
         await merge(prefix + "m");
         faults.merges++;
       }
-      for (; startedCount < ROUND; await waitForProgress()) {
+      for (; startedCount < TXNS_PER_ROUND; await waitForProgress()) {
         await transferLeader(prefix + random.pick(["a", "i", "p"]));
         faults.transfers++;
       }

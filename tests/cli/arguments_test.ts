@@ -22,7 +22,9 @@ test("parseArguments() preserves positional arguments verbatim", () => {
     [["cas", "--expect=--yes", "--expect", ""], { positionals: ["cas"], options: { expect: "" } }],
     [["get", "-h"], { positionals: ["get"], options: { help: true } }],
   ];
-  for (const [args, want] of cases) assert.deepEqual(parseArguments(args, TYPES), want, args.join(" "));
+  for (const [args, expected] of cases) {
+    assert.deepEqual(parseArguments(args, TYPES), expected, args.join(" "));
+  }
 });
 
 test("parseArguments() rejects ambiguous or malformed options and suggests a fix", () => {

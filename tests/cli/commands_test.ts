@@ -49,8 +49,10 @@ test("bash completes commands, subcommands, options and their values", async () 
     "txn export --format ''": "json csv binary",
     "load ''": "",
   };
-  const calls = Object.keys(cases).map((words) =>
-    `COMP_WORDS=(tikv ${words}); COMP_CWORD=${words.split(" ").length}; _tikv; echo "\${COMPREPLY[*]}"`
+  const calls = Object.keys(cases).map((commandLine) =>
+    `COMP_WORDS=(tikv ${commandLine}); COMP_CWORD=${
+      commandLine.split(" ").length
+    }; _tikv; echo "\${COMPREPLY[*]}"`
   );
   const script = [await tikvOk("completion", "bash"), ...calls].join("\n");
   assert.equal(

@@ -14,7 +14,7 @@ import { temporaryFiles } from "../helpers/command_line.ts";
 interface Diagnosis {
   readonly code: number;
   /** The failed checks, in order. */
-  readonly bad: readonly string[];
+  readonly failedChecks: readonly string[];
   /** The advice of all checks, without duplicates. */
   readonly advice: readonly string[];
 }
@@ -28,15 +28,15 @@ async function diagnose(pd: string, ...args: readonly string[]): Promise<Diagnos
   const code = await main(["--pd", pd, "--timeout-ms", "1500", "--json", ...args, "doctor"], print);
   return {
     code,
-    bad: findings.filter(({ isGood }) => !isGood).map(({ what }) => what),
+    failedChecks: findings.filter(({ isGood }) => !isGood).map(({ what }) => what),
     advice: [...new Set(findings.flatMap(({ advice }) => advice ?? []))],
   };
 }
 
-function assertAdvice(diagnosis: Diagnosis, bad: readonly string[], advice: RegExp): void {
+function assertHint(diagnosis: Diagnosis, failedChecks: readonly string[], advice: RegExp): void {
   assert.deepEqual(
-    [diagnosis.code, diagnosis.bad, diagnosis.advice.length],
-    [3, bad, 1],
+    [diagnosis.code, diagnosis.failedChecks, diagnosis.advice.length],
+    [3, failedChecks, 1],
     JSON.stringify(diagnosis),
   );
   assert.match(diagnosis.advice[0] ?? "", advice);
@@ -59,14 +59,14 @@ test("doctor diagnoses a PD address that points to a store, an HTTP server or an
   const [pd = ""] = cluster.pdAddresses;
   const store = cluster.stores()[0]?.address ?? "";
   const pdChecks = ["PD as given"];
-  assertAdvice(
+  assertHint(
     await diagnose(store),
     pdChecks,
     /^this is not PD, but perhaps a store .* port 2379 by default/,
   );
-  assertAdvice(await diagnose(`${pd},${store}`), pdChecks, /^this is not PD, but perhaps a store/);
+  assertHint(await diagnose(`${pd},${store}`), pdChecks, /^this is not PD, but perhaps a store/);
   await withServer(createWebServer((_, response) => response.end("hello")), async (address) => {
-    assertAdvice(
+    assertHint(
       await diagnose(address),
       pdChecks,
       /^another program listens there: .* port 2379 by default/,
@@ -74,7 +74,7 @@ test("doctor diagnoses a PD address that points to a store, an HTTP server or an
   });
   for (const server of [createServer(() => {}), createServer((socket) => socket.destroy())]) {
     await withServer(server, async (address) => {
-      assertAdvice(
+      assertHint(
         await diagnose(address),
         pdChecks,
         /^the port accepts connections but does not respond/,
@@ -87,30 +87,30 @@ test("doctor detects mismatches of API version, keyspace and cluster ID", async 
   await using first = await Playground.start({ apiVersion: "v1", ports: {} });
   await using second = await Playground.start({ apiVersion: "v2", ports: {}, clusterId: 2n });
   const [v1 = "", v2 = ""] = [first, second].map((cluster) => cluster.pdAddresses[0]);
-  assertAdvice(await diagnose(v2), ["read (API version 1)"], /--api-version does not match .* use v2$/);
-  assertAdvice(
+  assertHint(await diagnose(v2), ["read (API version 1)"], /--api-version does not match .* use v2$/);
+  assertHint(
     await diagnose(v1, "--api-version", "v2"),
     ["read (API version 2)"],
     /--api-version does not match .* use v1, or v1ttl/,
   );
-  assertAdvice(
+  assertHint(
     await diagnose(v1, "--keyspace", "orders"),
     ["read (API version 2)"],
     /omit --keyspace$/,
   );
-  assertAdvice(
+  assertHint(
     await diagnose(v2, "--keyspace", "orders"),
     ["read (API version 2)"],
     /^create the keyspace in PD, or give the name of another/,
   );
-  assertAdvice(await diagnose(`${v1},${v2}`), ["clusters"], /belong to different clusters/);
+  assertHint(await diagnose(`${v1},${v2}`), ["clusters"], /belong to different clusters/);
 });
 
 test("doctor --txn detects regions split at raw keys", async () => {
   await using cluster = await Playground.start({ dataMode: "raw", splitKeys: ["m"], ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   assert.equal((await diagnose(pd)).code, 0);
-  assertAdvice(
+  assertHint(
     await diagnose(pd, "--txn"),
     ["read (API version 1, transactions)"],
     /^regions were split at raw keys, which transactions cannot read: omit --txn/,
@@ -123,12 +123,12 @@ test("doctor detects an --address-map that points to the wrong server", async ()
   const [first = "", second = ""] = cluster.stores().map(({ address }) => address);
   const map = (...pairs: readonly string[]): string[] => pairs.flatMap((pair) => ["--address-map", pair]);
   const read = ["read (API version 1)"];
-  assertAdvice(
+  assertHint(
     await diagnose(pd, ...map(`${first}=${pd}`, `${second}=${pd}`)),
     read,
     /^the dialled address is not a store: look at --address-map/,
   );
-  assertAdvice(
+  assertHint(
     await diagnose(pd, ...map(`${first}=${second}`, `${second}=${first}`)),
     read,
     /^store IDs do not match: does --address-map lead/,
@@ -142,18 +142,18 @@ test("[PD-014] doctor checks the TSO servers in microservice mode", async () => 
   const [tso] = cluster.services.servers();
   const map = `${tso?.address}=127.0.0.1:1`;
   const diagnosis = await diagnose(pd, "--address-map", map);
-  assertAdvice(diagnosis, ["server of timestamps"], /is the target address in --address-map correct/);
+  assertHint(diagnosis, ["server of timestamps"], /is the target address in --address-map correct/);
 });
 
 test("doctor distinguishes a leaderless region from a store that is down", async () => {
   await using cluster = await Playground.start({ stores: 3, ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   await cluster.dropLeader("a");
-  assertAdvice(await diagnose(pd), ["read (API version 1)"], /^a region has no leader/);
+  assertHint(await diagnose(pd), ["read (API version 1)"], /^a region has no leader/);
   await using other = await Playground.start({ stores: 1, ports: {} });
   const [store] = other.stores();
   await other.stopStore(store?.id ?? 0n);
-  assertAdvice(
+  assertHint(
     await diagnose(other.pdAddresses[0] ?? ""),
     ["store 1 (up, 9.0.0-beta.2)"],
     /^is the process running/,
@@ -191,24 +191,24 @@ test("doctor distinguishes the causes of TLS failures", async () => {
     cluster,
   ) => cluster.pdAddresses[0]);
   assert.equal((await diagnose(tls, ...caArgs)).code, 0);
-  assertAdvice(await diagnose(tls), pdChecks, /^the servers use TLS: pass --tls-ca/);
-  assertAdvice(
+  assertHint(await diagnose(tls), pdChecks, /^the servers use TLS: pass --tls-ca/);
+  assertHint(
     await diagnose(noTls, ...caArgs),
     pdChecks,
     /^there is no TLS on this port: omit --tls-ca/,
   );
-  assertAdvice(
+  assertHint(
     await diagnose(tls, "--tls-ca", await write("other.pem", untrustedCa.cert)),
     pdChecks,
     /^--tls-ca has to be the authority that issued the server's certificate/,
   );
-  assertAdvice(await diagnose(otherName, ...caArgs), pdChecks, /^compare the name in the certificate/);
-  assertAdvice(
+  assertHint(await diagnose(otherName, ...caArgs), pdChecks, /^compare the name in the certificate/);
+  assertHint(
     await diagnose(mutual, ...caArgs),
     pdChecks,
     /^the servers require a client certificate/,
   );
-  assertAdvice(
+  assertHint(
     await diagnose(mutual, ...caArgs, ...untrustedCertArgs),
     pdChecks,
     /^the servers may have rejected the certificate of --tls-cert/,
@@ -225,6 +225,6 @@ test("doctor reports a region boundary at a raw key next to transactional data",
     await raw.pd.splitRegions(["user/m"]);
     const diagnosis = await diagnose(pd);
     if (key === undefined) assert.equal(diagnosis.code, 0);
-    else assertAdvice(diagnosis, ["region boundaries"], /merge region/);
+    else assertHint(diagnosis, ["region boundaries"], /merge region/);
   }
 });

@@ -12,7 +12,7 @@ import { parseRecords, type RecordParser } from "../../cli/formats/records.ts";
 import { type FileHints, readRows } from "../../cli/formats/rows.ts";
 
 async function* yieldEach<T>(...list: readonly T[]): AsyncGenerator<T, void, undefined> {
-  for (const piece of list) yield await Promise.resolve(piece);
+  for (const chunk of list) yield await Promise.resolve(chunk);
 }
 
 /** Yields chunks of `size`, so that chunk boundaries fall inside tokens. */
@@ -69,9 +69,9 @@ test("decodeText() does not mistake UTF-8 with NUL characters for UTF-16", async
 });
 
 test("decodeText() reads a legacy code page only with an explicit encoding", async () => {
-  const windows = Uint8Array.from("p\xeache \x80 5", (character) => character.charCodeAt(0));
-  assert.equal(await read(windows, "windows-1252"), "pêche € 5");
-  await assert.rejects(read(windows), {
+  const windows1252 = Uint8Array.from("p\xeache \x80 5", (character) => character.charCodeAt(0));
+  assert.equal(await read(windows1252, "windows-1252"), "pêche € 5");
+  await assert.rejects(read(windows1252), {
     name: "InputError",
     message: /^the bytes 0xea 0x63 are not valid UTF-8, expected UTF-8 or UTF-16; .* --encoding windows-1252/,
   });
@@ -159,7 +159,7 @@ test("jsonParser() reports the line, column and cause of a syntax error", async 
 });
 
 test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
-  const damaged = fc.tuple(
+  const corruptInputs = fc.tuple(
     fc.json(),
     fc.nat(),
     fc.nat(3),
@@ -170,7 +170,7 @@ test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
       return text.slice(0, from) + replacement + text.slice(from + count);
     });
   fc.assert(
-    fc.property(fc.oneof(fc.json(), damaged), (text) => {
+    fc.property(fc.oneof(fc.json(), corruptInputs), (text) => {
       let isJson = true;
       try {
         JSON.parse(text);
@@ -215,7 +215,7 @@ async function table(
 }
 
 test("rowsOf() detects the separator and skips titles above the header", async () => {
-  const want = [["1", "Ada"], ["2", "Grace, H."]];
+  const expected = [["1", "Ada"], ["2", "Grace, H."]];
   const columns = ["id", "name"];
   for (
     const text of [
@@ -229,9 +229,12 @@ test("rowsOf() detects the separator and skips titles above the header", async (
       'id,name,\n1,Ada,\n2,"Grace, H.",\n,,\n',
     ]
   ) {
-    assert.deepEqual(await table(text, { columns }), want, text);
+    assert.deepEqual(await table(text, { columns }), expected, text);
   }
-  assert.deepEqual(await table('1;Ada\n2;"Grace, H."', { columns: ["1", "2"], isHeaderless: true }), want);
+  assert.deepEqual(
+    await table('1;Ada\n2;"Grace, H."', { columns: ["1", "2"], isHeaderless: true }),
+    expected,
+  );
 });
 
 test("rowsOf() rejects a missing column, a wrong cell count and an ambiguous separator", async () => {

@@ -8,7 +8,7 @@ export interface CliFixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
   /** The CLI options that select the cluster. */
-  readonly at: readonly string[];
+  readonly connectArgs: readonly string[];
   run(...args: readonly string[]): Promise<CliResult>;
 }
 
@@ -19,8 +19,14 @@ export async function startCliFixture(
 ): Promise<CliFixture> {
   const cluster = await Playground.start({ ports: {}, ...options });
   const client = await connect(cluster, clientOptions);
-  const at = ["--pd", cluster.pdAddresses.join()];
-  if (options.apiVersion !== undefined) at.push("--api-version", String(options.apiVersion));
+  const connectArgs = ["--pd", cluster.pdAddresses.join()];
+  if (options.apiVersion !== undefined) connectArgs.push("--api-version", String(options.apiVersion));
   const close = (): Promise<void> => client.close().finally(() => cluster.close());
-  return { cluster, client, at, run: (...args) => tikv(...at, ...args), [Symbol.asyncDispose]: close };
+  return {
+    cluster,
+    client,
+    connectArgs,
+    run: (...args) => tikv(...connectArgs, ...args),
+    [Symbol.asyncDispose]: close,
+  };
 }

@@ -55,13 +55,13 @@ class Fixture implements AsyncDisposable {
 }
 
 test("a format 1 dump loads byte for byte and round-trips in every encoding", async () => {
-  const want = (await readFile(join(GOLDEN, "dump_format_1.hex"), "utf8")).trimEnd().split("\n");
+  const expected = (await readFile(join(GOLDEN, "dump_format_1.hex"), "utf8")).trimEnd().split("\n");
   await using fixture = await Fixture.open();
   const golden = await readFile(join(GOLDEN, "dump_format_1.jsonl"));
   const { code, out, err } = await fixture.load("dump.jsonl", golden);
   assert.deepEqual([code, out], [0, "14 rows loaded"]);
   assert.match(err, /^\(read as an older dump.*\)$/);
-  assert.deepEqual(await fixture.storedHex(), want);
+  assert.deepEqual(await fixture.storedHex(), expected);
   for (const encodings of [[], ["--keys", "utf8", "--values", "utf8"], ["--values", "hex"]]) {
     const dumpResult = await fixture.tikv("dump", ...encodings);
     await using other = await Fixture.open();
@@ -70,7 +70,7 @@ test("a format 1 dump loads byte for byte and round-trips in every encoding", as
       out: "14 rows loaded",
       err: "",
     });
-    assert.deepEqual(await other.storedHex(), want);
+    assert.deepEqual(await other.storedHex(), expected);
   }
 });
 
@@ -200,13 +200,13 @@ test("load supports named columns, key templates and whole rows as values", asyn
         "Ada": "1",
       }],
     ];
-  for (const [name, content, args, want] of cases) {
+  for (const [name, content, args, expected] of cases) {
     assert.deepEqual(
       await fixture.load(name, content, ...args),
       { code: 0, out: "1 rows loaded", err: "" },
       name,
     );
-    assert.deepEqual(await fixture.stored(), want);
+    assert.deepEqual(await fixture.stored(), expected);
     await fixture.client.raw.deleteRange({});
   }
   assert.equal((await fixture.load("people.csv.gz", gzipSync(csv), "--key-column", "id")).code, 0);
@@ -242,10 +242,10 @@ test("a failed load reports its progress, and --skip-rows resumes it", async () 
   )
     .join("\n");
   const rule = fixture.cluster.faults.add({ key: "k2100" }, fault.requestError("no more"));
-  const failed = await fixture.load("a.jsonl", content);
-  assert.equal(failed.code, 3);
+  const failedResult = await fixture.load("a.jsonl", content);
+  assert.equal(failedResult.code, 3);
   assert.match(
-    failed.err,
+    failedResult.err,
     /2048 rows are written, up to line 2048; resume with --skip-rows 2048/,
   );
   rule.remove();
@@ -260,9 +260,9 @@ test("get prints text verbatim and escapes other bytes with a notice", async () 
     Uint8Array.of(0xff, 0x5c),
   ]]);
   assert.deepEqual(await fixture.tikv("get", "text"), { code: 0, out: "pêche\n\\d", err: "" });
-  const bell = await fixture.tikv("get", "bell");
-  assert.equal(bell.out, "\\x07");
-  assert.match(bell.err, /not plain text: \\xNN stands for a byte/);
+  const bellResult = await fixture.tikv("get", "bell");
+  assert.equal(bellResult.out, "\\x07");
+  assert.match(bellResult.err, /not plain text: \\xNN stands for a byte/);
   assert.equal(
     (await fixture.tikv("get", "text", "bytes", "--json")).out,
     '{"key":"text","value":"pêche\\n\\\\d"}\n{"key":"bytes","value":"\\\\xff\\\\\\\\","valueEncoding":"escaped"}',
@@ -288,8 +288,8 @@ test("dump and scan suggest --txn if the range has only transactional data", asy
     const dump = await run("dump");
     assert.deepEqual([dump.code, dump.out], [2, ""]);
     assert.match(dump.err, /nothing is dumped, but the range has transactional data: pass --txn/);
-    const outside = await run("dump", "--prefix", "b");
-    assert.deepEqual([outside.code, outside.out], [0, ""]);
+    const outOfPrefixResult = await run("dump", "--prefix", "b");
+    assert.deepEqual([outOfPrefixResult.code, outOfPrefixResult.out], [0, ""]);
     const scan = await run("scan");
     assert.equal(scan.code, 0);
     assert.match(scan.err, /nothing found, but the range has transactional data/);

@@ -167,8 +167,8 @@ test("connect() accepts every option and reports to the observer, tracer and int
     expectClusterId: cluster.clusterId,
     environment,
   };
-  const all: ConnectOptions = { ...options, signal: new AbortController().signal, transport };
-  await using client: Client = await connect(pd, all);
+  const allOptions: ConnectOptions = { ...options, signal: new AbortController().signal, transport };
+  await using client: Client = await connect(pd, allOptions);
   assert.deepEqual([client.clusterId, client.isClosed], [cluster.clusterId, false]);
   await client.raw.put("a", "1");
   await client.transaction((txn) => txn.put("t", "1"));
@@ -180,8 +180,8 @@ test("connect() accepts every option and reports to the observer, tracer and int
   assert.ok(
     health.cachedRegions > 0 && health.cachedRegionBytes > 0 && store.state === "up" && store.id > 0n,
   );
-  const warm: WarmUpOptions = { timeoutMs: 5_000, ranges: [{ prefix: "a" }, {}] };
-  const warmUp: WarmUp = await client.warmUp(warm);
+  const warmUpOptions: WarmUpOptions = { timeoutMs: 5_000, ranges: [{ prefix: "a" }, {}] };
+  const warmUp: WarmUp = await client.warmUp(warmUpOptions);
   assert.ok(warmUp.regions > 0 && warmUp.stores > 0);
   assert.equal(await client.with({ timeoutMs: 5_000 }).raw.has("a"), true);
   const direct: Pd = client.pd;
@@ -238,14 +238,14 @@ test("errors can be constructed, narrowed by kind and serialized", async () => {
     existingStartTs: ts,
     existingCommitTs: ts,
   };
-  const old: SnapshotTooOldErrorOptions = { ts, safePoint: ts };
+  const tooOldOptions: SnapshotTooOldErrorOptions = { ts, safePoint: ts };
   const aborted: TxnAbortedErrorOptions = { startTs: ts };
-  const fate: WriteFate = { state: "rolled-back" };
+  const outcome: WriteFate = { state: "rolled-back" };
   const undetermined: UndeterminedErrorOptions = {
     ...options,
     startTs: ts,
     primary: key,
-    resolve: () => Promise.resolve(fate),
+    resolve: () => Promise.resolve(outcome),
   };
   const errors: Partial<Record<ErrorKind, TikvError>> = {
     "server-busy": new TikvError("server-busy", "a", options),
@@ -255,21 +255,23 @@ test("errors can be constructed, narrowed by kind and serialized", async () => {
     "deadlock": new DeadlockError("e", deadlock),
     "lock-wait-timeout": new LockWaitTimeoutError("f", lock),
     "txn-aborted": new TxnAbortedError("g", aborted),
-    "snapshot-too-old": new SnapshotTooOldError("h", old),
+    "snapshot-too-old": new SnapshotTooOldError("h", tooOldOptions),
     "key-exists": new KeyExistsError("i", exists),
     "assertion-failed": new AssertionFailedError("j", assertion),
   };
-  const advice: Partial<Record<string, RetryAdvice>> = {};
+  const retryByKind: Partial<Record<string, RetryAdvice>> = {};
   for (const [kind, error] of Object.entries(errors)) {
     assert.ok(TikvError.is(error) && error instanceof Error);
-    const known: AnyTikvError = error;
-    assert.deepEqual([known.kind, typeof known.toJSON()["message"]], [kind, "string"]);
-    if (known.kind === "write-conflict") assert.equal(known.conflictTs, ts);
-    if (known.kind === "undetermined") assert.deepEqual(await known.resolve({ timeoutMs: 1 }), fate);
-    advice[kind] = known.retry;
+    const tikvError: AnyTikvError = error;
+    assert.deepEqual([tikvError.kind, typeof tikvError.toJSON()["message"]], [kind, "string"]);
+    if (tikvError.kind === "write-conflict") assert.equal(tikvError.conflictTs, ts);
+    if (tikvError.kind === "undetermined") {
+      assert.deepEqual(await tikvError.resolve({ timeoutMs: 1 }), outcome);
+    }
+    retryByKind[kind] = tikvError.retry;
   }
   assert.deepEqual(errors["server-busy"]?.context, context);
-  assert.deepEqual(advice, {
+  assert.deepEqual(retryByKind, {
     "server-busy": "call",
     "timeout": "call",
     "undetermined": "never",
@@ -290,9 +292,9 @@ test("KeyMap, KeySet and the key and timestamp helpers keep their behavior", () 
   assert.deepEqual([read.size, read.get("a"), read.has(bytes("b"))], [2, 1, true]);
   assert.deepEqual([...map.mapValues((value) => value + 1).values()], [2, 3]);
   assert.equal(map.mapDefined((value) => value > 1 ? value : undefined).size, 1);
-  const seen: [number, Uint8Array][] = [];
-  read.forEach((value, key) => seen.push([value, key]));
-  assert.deepEqual(seen, [...map.entries()].map(([key, value]) => [value, key]));
+  const visited: [number, Uint8Array][] = [];
+  read.forEach((value, key) => visited.push([value, key]));
+  assert.deepEqual(visited, [...map.entries()].map(([key, value]) => [value, key]));
   assert.deepEqual([...map.keys()], [...map].map(([key]) => key));
   assert.deepEqual([map.delete("a"), map.size], [true, 1]);
   map.clear();
@@ -327,7 +329,7 @@ test("the extension types can be imported and implemented", async () => {
   const value: Codec<string> = codec.utf8;
   const bound: BoundOf<typeof upper> = "a";
   const prefix: PrefixOf<typeof upper> = "a";
-  const one: ValueOf<typeof upper> = "a";
+  const sampleValue: ValueOf<typeof upper> = "a";
   const argument: KeyArgument<Uint8Array> = "a";
   const input: KeyInput = argument;
   const ranges: RangeInput[] = [
@@ -336,7 +338,7 @@ test("the extension types can be imported and implemented", async () => {
   ];
   const region: RegionId = 1n;
   const store: StoreId = 1n;
-  assert.deepEqual([key.ordered, bound, prefix, one, ranges.length, region, store], [
+  assert.deepEqual([key.ordered, bound, prefix, sampleValue, ranges.length, region, store], [
     true,
     "a",
     "a",

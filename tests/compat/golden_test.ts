@@ -18,7 +18,7 @@ test("codecs and keyspaces encode and decode the golden bytes", async () => {
   const lines = golden.trimEnd().split("\n");
   assert.equal(lines.length, CASES.length);
   for (const [i, { name, decode }] of CASES.entries()) {
-    const [seen, expected] = decode(bytesOf(lines[i]?.slice(name.length + 2) ?? ""));
-    assert.deepEqual(seen, expected, name);
+    const [actual, expected] = decode(bytesOf(lines[i]?.slice(name.length + 2) ?? ""));
+    assert.deepEqual(actual, expected, name);
   }
 });

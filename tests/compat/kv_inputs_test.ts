@@ -31,13 +31,13 @@ kvTest("enqueue() accepts ten backoff intervals, and uses all of them", async (k
   await kv.enqueue(1, { backoffSchedule: Array(10).fill(1) });
   const last = Promise.withResolvers<void>();
   let deliveries = 0;
-  const listening = kv.listenQueue(() => {
+  const listenPromise = kv.listenQueue(() => {
     if (++deliveries <= 10) throw new Error("Expected failure");
     last.resolve();
   });
   await last.promise;
   await kv.close();
-  await listening;
+  await listenPromise;
   assert.equal(deliveries, 11);
 });
 

@@ -9,7 +9,7 @@ import { hex, parseHex } from "../../src/bytes/hex.ts";
 import { defineLog } from "../../src/log/mod.ts";
 import { inVirtualTime } from "../helpers/virtual_cluster.ts";
 
-const { stored, entries: [trimmed, ...kept] }: {
+const { stored, entries: [trimmed, ...retained] }: {
   stored: [key: string, value: string][];
   entries: { position: string; value: string }[];
 } = JSON.parse(readFileSync(new URL("log_1/log.json", import.meta.url), "utf8"));
@@ -24,7 +24,7 @@ test("a log in format version 1 keeps its entries, positions, trim position and 
     for (const after of [undefined, trimmed?.position]) {
       assert.deepEqual(
         (await log.read(client, { after })).map(({ position, value }) => ({ position, value })),
-        kept,
+        retained,
       );
     }
     await assert.rejects(log.read(client, { after: "0".repeat(24) }), { kind: "snapshot-too-old" });
@@ -33,10 +33,10 @@ test("a log in format version 1 keeps its entries, positions, trim position and 
 
     await client.transaction((txn) => log.in(txn).append("new"));
     await sleep(2_100);
-    const [added] = await log.read(client, { after: kept.at(-1)?.position });
-    const all = await (await client.snapshot()).scan({}).toArray();
+    const [added] = await log.read(client, { after: retained.at(-1)?.position });
+    const storedEntries = await (await client.snapshot()).scan({}).toArray();
     assert.deepEqual(
-      all.map(({ key, value }) => [hex(key), hex(value)]),
+      storedEntries.map(({ key, value }) => [hex(key), hex(value)]),
       [...stored, [`6c6f672f02${added?.position}`, "016e6577"]],
     );
   }));

@@ -118,12 +118,12 @@ test("Pd.connect() accepts every option, and every method works", async () => {
   const id: RegionId = region.id;
   assert.equal((await pd.previousRegion(key, call))?.start.length, 0);
   assert.equal((await pd.regionById(id, call))?.id, id);
-  const paged: PdRegionsOptions = { ...call, pageSize: 1 };
+  const pageOptions: PdRegionsOptions = { ...call, pageSize: 1 };
   const ranges: RangeInput[] = [{} satisfies BoundsInput, { prefix: "x" } satisfies PrefixInput];
   const counts: number[] = [];
   for (const range of ranges) {
     let count = 0;
-    for await (const one of pd.regions(range, paged)) count += one.id > 0n ? 1 : 0;
+    for await (const scannedRegion of pd.regions(range, pageOptions)) count += scannedRegion.id > 0n ? 1 : 0;
     counts.push(count);
   }
   assert.deepEqual(counts, [2, 1]);
@@ -140,11 +140,11 @@ test("Pd.connect() accepts every option, and every method works", async () => {
   assert.ok(
     [store?.address, store?.statusAddress, store?.peerAddress].every((address) => address !== undefined),
   );
-  const splitting: PdSplitOptions = { ...call, scatter: true, group: "g" };
-  const split: PdSplit = await pd.split(["c"], splitting);
+  const splitOptions: PdSplitOptions = { ...call, scatter: true, group: "g" };
+  const split: PdSplit = await pd.split(["c"], splitOptions);
   assert.deepEqual([split.finishedPercentage, split.regionIds.length], [100, 1]);
-  const scattering: PdScatterOptions = { ...call, group: "g" };
-  const scatter: PdScatter = await pd.scatter([id], scattering);
+  const scatterOptions: PdScatterOptions = { ...call, group: "g" };
+  const scatter: PdScatter = await pd.scatter([id], scatterOptions);
   assert.deepEqual([scatter.finishedPercentage, scatter.failedRegionIds], [100, []]);
   const operator: PdOperator | undefined = await pd.operator(id, call);
   assert.ok(
@@ -155,8 +155,8 @@ test("Pd.connect() accepts every option, and every method works", async () => {
   const config: PdConfig = pd.config;
   const change: PdConfigChange = { name: "a", value: new Uint8Array([1]) };
   await config.store("/test", [change], call);
-  const loading: PdConfigLoadOptions = { ...call, names: ["a"] };
-  const { items, revision } = await config.load("/test", loading);
+  const loadOptions: PdConfigLoadOptions = { ...call, names: ["a"] };
+  const { items, revision } = await config.load("/test", loadOptions);
   const [item]: readonly PdConfigItem[] = items;
   assert.deepEqual([item?.value, typeof revision], [new Uint8Array([1]), "bigint"]);
   assert.equal((await pd.with({ keys: v1TtlCodec() }).region("x"))?.id, id);
@@ -209,17 +209,22 @@ test("plans send requests by region, key and store", async () => {
   );
   assert.equal(await sum.run({ timeoutMs: 5_000 }), 2n);
   assert.equal(typeof start.toStores, "function");
-  const replies = await client.plan(Kv.rawBatchGet, {}).toKeys(["a", "x"], (keys) => ({ keys })).run();
-  assert.equal(replies.length, 2);
+  const responses = await client.plan(Kv.rawBatchGet, {}).toKeys(["a", "x"], (keys) => ({ keys })).run();
+  assert.equal(responses.length, 2);
   const perStore = await client.plan(Kv.getStoreSafeTS, {}).toStores().run();
   assert.equal(perStore.length, 2);
   const name: KvName = "rawGet";
   const commands: KvCommands = Kv;
   const command: Commands["RawGet"] = commands[name];
   const path: CommandName = command.name;
-  const any: Pick<Command<unknown, unknown>, "isWrite" | "path"> = command;
-  const none: ScanResult<string> | undefined = undefined;
-  assert.deepEqual([path, any.isWrite, any.path, none], ["RawGet", false, "/tikvpb.Tikv/RawGet", undefined]);
+  const genericCommand: Pick<Command<unknown, unknown>, "isWrite" | "path"> = command;
+  const noResult: ScanResult<string> | undefined = undefined;
+  assert.deepEqual([path, genericCommand.isWrite, genericCommand.path, noResult], [
+    "RawGet",
+    false,
+    "/tikvpb.Tikv/RawGet",
+    undefined,
+  ]);
 });
 
 test("TiKV and PD message schemas are exported in one namespace per protobuf package", () => {

@@ -38,9 +38,9 @@ import * as testing from "./entries/testing.ts";
 test("Playground.start() accepts every option", async () => {
   const clock = new ManualClock(5_000);
   const environment: testing.Environment = { clock, random: new SeededRandom(1) };
-  const links: MemoryLink["direction"][] = [];
+  const directions: MemoryLink["direction"][] = [];
   const network: MemoryNetworkOptions = {
-    latencyMs: ({ direction }) => links.push(direction) > 0 ? 0 : 1,
+    latencyMs: ({ direction }) => directions.push(direction) > 0 ? 0 : 1,
     copiesMessages: true,
     windowMessages: 100,
   };
@@ -63,12 +63,17 @@ test("Playground.start() accepts every option", async () => {
   };
   const cluster = await clock.run(Playground.start(options));
   assert.deepEqual([cluster.clusterId, cluster.apiVersion, cluster.pdAddresses.length], [77n, "v2", 3]);
-  const own: PlaygroundConnectOptions = cluster.connectOptions();
-  assert.deepEqual([own.pd.length, own.apiVersion, own.mode, own.environment.clock], [3, "v2", "raw", clock]);
+  const connectOptions: PlaygroundConnectOptions = cluster.connectOptions();
+  assert.deepEqual([
+    connectOptions.pd.length,
+    connectOptions.apiVersion,
+    connectOptions.mode,
+    connectOptions.environment.clock,
+  ], [3, "v2", "raw", clock]);
   const client = await clock.run(connect(cluster));
   await clock.run(client.raw.put("a", "1"));
   assert.equal(await clock.run(client.raw.has("a")), true);
-  assert.ok(links.includes("request") && links.includes("reply"));
+  assert.ok(directions.includes("request") && directions.includes("reply"));
   await clock.run(client.close());
   await clock.run(cluster.close());
 });
@@ -92,21 +97,21 @@ test("the playground's methods for controlling regions, leaders, stores and PD m
   await using cluster = await Playground.start({ stores: 3, pdMembers: 3, apiVersion: "v2" });
   const orders: Keyspace = cluster.createKeyspace("orders", { id: 9 });
   assert.deepEqual([orders.id, orders.name, orders.createdAt >= 0n], [9, "orders", true]);
-  const of: KeyOptions = { keyspace: "orders", isEncoded: false };
-  await cluster.split("k", of);
-  const region: Region = cluster.regionOf("k", of);
+  const keyOptions: KeyOptions = { keyspace: "orders", isEncoded: false };
+  await cluster.split("k", keyOptions);
+  const region: Region = cluster.regionOf("k", keyOptions);
   assert.ok(region.start.length > 0 && region.confVer > 0n && region.version > 0n && region.term > 0n);
-  assert.deepEqual(cluster.encodeKey("k", of), region.start);
+  assert.deepEqual(cluster.encodeKey("k", keyOptions), region.start);
   const peer: Peer | undefined = region.leader;
   const role: PeerRole | undefined = peer?.role;
   assert.equal(role, "voter");
-  await cluster.moveLeader("k", 2n, of);
-  assert.equal(cluster.regionOf("k", of).leader?.storeId, 2n);
+  await cluster.moveLeader("k", 2n, keyOptions);
+  assert.equal(cluster.regionOf("k", keyOptions).leader?.storeId, 2n);
   await cluster.dropLeader(region.id);
   await cluster.moveLeader(region.id, 1n);
-  cluster.losePessimisticLocks("k", of);
+  cluster.losePessimisticLocks("k", keyOptions);
   cluster.freezePdRegions(true);
-  await cluster.merge("k", of);
+  await cluster.merge("k", keyOptions);
   cluster.freezePdRegions(false);
   assert.ok(cluster.regions().length > 0);
 
@@ -167,9 +172,9 @@ test("fault rules apply to matching requests, and every fault can be constructed
   assert.equal(await client.raw.has("a"), true);
   assert.deepEqual([rule.hits, rule.isActive, calls.get("RawGet") >= 1], [1, false, true]);
   rule.remove();
-  const refused = faults.add({ method: "RawGet" }, fault.requestError("no"));
+  const requestErrorRule = faults.add({ method: "RawGet" }, fault.requestError("no"));
   await assert.rejects(client.raw.get("a"), (error) => TikvError.is(error));
-  refused[Symbol.dispose]();
+  requestErrorRule[Symbol.dispose]();
   const target: FaultTarget = { method: "RawGet", storeId: 1n, member: undefined, regionId: 1n, keys: [] };
   faults.add({}, fault.delay(5));
   const plan: FaultPlan | undefined = faults.plan(() => target);
@@ -225,7 +230,7 @@ test("ManualClock and SeededRandom are deterministic", async () => {
   assert.deepEqual([fired, clock.wallNow() - clock.now()], [["b"], 5]);
   assert.equal(await clock.run(Promise.resolve(1), 100), 1);
   const random = new testing.SeededRandom(1);
-  const same: testing.Random = new testing.SeededRandom(1);
-  assert.equal(random.next(), same.next());
+  const sameSeedRandom: testing.Random = new testing.SeededRandom(1);
+  assert.equal(random.next(), sameSeedRandom.next());
   assert.ok(random.int(5) < 5 && random.pick(["a"]) === "a");
 });

@@ -62,18 +62,18 @@ test("raw: point, batch and range calls accept every option", async () => {
 
   const scan: ScanOptions = { ...call, limit: 10, reverse: true, batchSize: 2 };
   const result: ScanResult<{ key: Uint8Array; value: Uint8Array }> = raw.scan({ prefix: "k" }, scan);
-  const seen: (string | undefined)[] = [];
-  for await (const { key } of result) seen.push(text(key));
-  assert.deepEqual(seen, ["k2", "k1"]);
+  const visited: (string | undefined)[] = [];
+  for await (const { key } of result) visited.push(text(key));
+  assert.deepEqual(visited, ["k2", "k1"]);
   const pages: number[] = [];
   for await (const page of raw.scan({ start: "a", end: "z" }).pages()) pages.push(page.length);
   assert.equal(pages.reduce((sum, length) => sum + length, 0), 4);
   assert.deepEqual((await raw.scanKeys({}, scan).toArray()).map(text), ["x1", "k2", "k1", "b"]);
 
-  const each: BatchScanOptions = { ...call, eachLimit: 1, reverse: false };
-  const lists = await raw.batchScan([{ prefix: "k" }, { start: "x" }], each);
+  const batchScanOptions: BatchScanOptions = { ...call, eachLimit: 1, reverse: false };
+  const lists = await raw.batchScan([{ prefix: "k" }, { start: "x" }], batchScanOptions);
   assert.deepEqual(lists.map((list) => list.map(({ value }) => text(value))), [["1"], ["8"]]);
-  assert.deepEqual((await raw.batchScanKeys([{ prefix: "k" }], each))[0]?.map(text), ["k1"]);
+  assert.deepEqual((await raw.batchScanKeys([{ prefix: "k" }], batchScanOptions))[0]?.map(text), ["k1"]);
 
   const sum: RawChecksum = await raw.checksum({ prefix: "k" }, call);
   assert.deepEqual([sum.totalKeys, sum.totalBytes, typeof sum.checksum], [2n, 6n, "bigint"]);
@@ -123,8 +123,8 @@ test("raw: putIfAbsent() and compareAndSwap() report whether they swapped, and t
     swapped: true,
     previous: new TextEncoder().encode("1"),
   });
-  const again = await atomic.compareAndSwap("k", { expect: null, value: "3" });
-  assert.equal(again.swapped, false);
+  const secondSwap = await atomic.compareAndSwap("k", { expect: null, value: "3" });
+  assert.equal(secondSwap.swapped, false);
   const counts = atomic.sub("n/", { key: codec.utf8, value: codec.uint64 }).with({ timeoutMs: 5_000 });
   assert.deepEqual(await counts.putIfAbsent("a", 1n), { swapped: true, previous: undefined });
   assert.equal(typeof atomic.columnFamily, "function");
@@ -133,22 +133,22 @@ test("raw: putIfAbsent() and compareAndSwap() report whether they swapped, and t
 test("raw: coprocessor() passes the ranges to its data callback", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  const asked: (readonly CoprocessorRange[])[] = [];
+  const requestedRanges: (readonly CoprocessorRange[])[] = [];
   const request: CoprocessorRequest = {
     version: "^1.0",
     ranges: [{ prefix: "a" }],
     data: (ranges) => {
-      asked.push(ranges);
+      requestedRanges.push(ranges);
       return new Uint8Array([1]);
     },
   };
   cluster.faults.add({ method: "RawCoprocessor" }, fault.grpcStatus(12, "no plugins"));
-  const failed = await client.raw.coprocessor("count", request, { timeoutMs: 5_000 }).then(
-    (replies: CoprocessorReply[]) => replies.length,
+  const coprocessorError = await client.raw.coprocessor("count", request, { timeoutMs: 5_000 }).then(
+    (responses: CoprocessorReply[]) => responses.length,
     (error: unknown) => error,
   );
-  assert.ok(failed instanceof Error);
-  assert.deepEqual(asked[0]?.map(({ start, end }) => [text(start), text(end)]), [["a", "b"]]);
+  assert.ok(coprocessorError instanceof Error);
+  assert.deepEqual(requestedRanges[0]?.map(({ start, end }) => [text(start), text(end)]), [["a", "b"]]);
 });
 
 test("raw: the key, value and range types are exported", () => {

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Codec, connect, type KeyCodec, type ReaderLike } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { codes, USERS, users } from "./954aacd/samples.ts";
+import { expiringCodes, USERS, users } from "./954aacd/samples.ts";
 
 function wrap<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   inner: ReaderLike<K, V>,
@@ -26,9 +26,13 @@ test("a collection reads, counts and reindexes through a reader without count()"
   await client.transaction(async (txn) => {
     for (const { key, value } of USERS) await users.in(txn).insert(key, value);
   });
-  const all = users.in(wrap(await client.snapshot()));
-  assert.deepEqual(await all.scan({}).toArray(), USERS);
-  assert.deepEqual([await all.count({}), await all.count({ start: "b" }), await all.byEmail.count({})], [
+  const collection = users.in(wrap(await client.snapshot()));
+  assert.deepEqual(await collection.scan({}).toArray(), USERS);
+  assert.deepEqual([
+    await collection.count({}),
+    await collection.count({ start: "b" }),
+    await collection.byEmail.count({}),
+  ], [
     3,
     2,
     2,
@@ -44,12 +48,12 @@ test("expiring entries are read and counted through a reader without count()", a
   await using cluster = await Playground.start({ mode: "txn" });
   await using client = await connect(cluster);
   await client.transaction((txn) => {
-    for (let at = 0; at < 300; at++) codes.in(txn).put(`k${at}`, "1");
-    codes.in(txn).put("expired", "1", { expiresAtMs: 1 });
+    for (let at = 0; at < 300; at++) expiringCodes.in(txn).put(`k${at}`, "1");
+    expiringCodes.in(txn).put("expired", "1", { expiresAtMs: 1 });
   });
   const snapshot = await client.snapshot();
   const reader: ReaderLike = snapshot;
   const view = { ...wrap(reader), ts: snapshot.ts };
-  assert.equal(await codes.in(view).count({}), 300);
-  assert.equal(await codes.in(view).get("k1"), "1");
+  assert.equal(await expiringCodes.in(view).count({}), 300);
+  assert.equal(await expiringCodes.in(view).get("k1"), "1");
 });

@@ -57,7 +57,7 @@ test("each deprecated type name is an alias of its replacement", () => {
 });
 
 test("deprecated client options map to their replacements, which take precedence if both are set", () => {
-  const old = {
+  const deprecatedOptions = {
     mode: "txn",
     gc: { keepMs: 3_600_000 },
     parallelTimestampRequests: 3,
@@ -65,7 +65,7 @@ test("deprecated client options map to their replacements, which take precedence
     maxConcurrentParts: 5,
   } as const;
   // Objects with a prototype and plain objects take different code paths.
-  for (const options of [old, Object.create(old)]) {
+  for (const options of [deprecatedOptions, Object.create(deprecatedOptions)]) {
     const { dataMode, gcSchedule, tsoConcurrency, tsoFollowerProxy, regionConcurrency } = resolveSettings(
       options,
     );
@@ -74,16 +74,16 @@ test("deprecated client options map to their replacements, which take precedence
       ["txn", 3_600_000, 3, true, 5],
     );
   }
-  assert.equal(resolveSettings({ ...old, regionConcurrency: 7 }).regionConcurrency, 7);
-  assert.equal(resolveSettings({ regionConcurrency: 7, ...old }).regionConcurrency, 7);
+  assert.equal(resolveSettings({ ...deprecatedOptions, regionConcurrency: 7 }).regionConcurrency, 7);
+  assert.equal(resolveSettings({ regionConcurrency: 7, ...deprecatedOptions }).regionConcurrency, 7);
   assert.throws(() => resolveSettings({ maxConcurrentParts: 0 }), /"maxConcurrentParts"/);
 });
 
 test("the PD client accepts the deprecated TSO options at connect time and in an options update", () => {
-  const old = { parallelTimestampRequests: 3, timestampsThroughFollowers: true };
-  const { tsoConcurrency, tsoFollowerProxy } = resolvePdSettings(old);
+  const deprecatedOptions = { parallelTimestampRequests: 3, timestampsThroughFollowers: true };
+  const { tsoConcurrency, tsoFollowerProxy } = resolvePdSettings(deprecatedOptions);
   assert.deepEqual([tsoConcurrency, tsoFollowerProxy], [3, true]);
-  assert.deepEqual(checkUpdate(old), { tsoConcurrency: 3, tsoFollowerProxy: true });
+  assert.deepEqual(checkUpdate(deprecatedOptions), { tsoConcurrency: 3, tsoFollowerProxy: true });
   assert.throws(() => resolvePdSettings({ maxConcurrentParts: 1 } as never), TypeError);
 });
 

@@ -38,8 +38,8 @@ for (const release of RELEASES) {
     `${release}: a collection stored without a schema is read as schema version 1 and migrates to version 2`,
     { timeout: 120_000 },
     async () => {
-      await using world = await replay({}, release);
-      const { client } = world;
+      await using replayFixture = await replay({}, release);
+      const { client } = replayFixture;
       type User = typeof USERS[number]["value"];
       const [first, second] = [[], [(user: User): User => ({ ...user, age: user.age + 1 })]].map((upgrades) =>
         defineCollection({

@@ -10,7 +10,7 @@ import { openKv } from "../../src/kv/mod.ts";
 import { until } from "../helpers/until.ts";
 import { RELEASES, replay, token } from "./954aacd/replay.ts";
 import {
-  codes,
+  expiringCodes,
   FILE_ENTRIES,
   HOUR_MS,
   KV_ENTRIES,
@@ -22,7 +22,7 @@ import {
   VALUES,
 } from "./954aacd/samples.ts";
 
-const SLOW = { timeout: 120_000 };
+const LONG_TIMEOUT = { timeout: 120_000 };
 
 function assertValues(values: Record<string, unknown>): void {
   assert.deepEqual(values, VALUES);
@@ -33,9 +33,9 @@ function assertValues(values: Record<string, unknown>): void {
 }
 
 for (const release of RELEASES) {
-  test(`${release}: structured values decode`, SLOW, async () => {
-    await using world = await replay({}, release);
-    const view = (await world.client.snapshot()).sub("value/", {
+  test(`${release}: structured values decode`, LONG_TIMEOUT, async () => {
+    await using replayFixture = await replay({}, release);
+    const view = (await replayFixture.client.snapshot()).sub("value/", {
       key: codec.utf8,
       value: codec.structured(),
     });
@@ -44,20 +44,24 @@ for (const release of RELEASES) {
 
   test(
     `${release}: a collection keeps its entries, indexes, unique constraints and cursors`,
-    SLOW,
+    LONG_TIMEOUT,
     async () => {
-      await using world = await replay({}, release);
-      const { client } = world;
-      const all = users.in(await client.snapshot());
+      await using replayFixture = await replay({}, release);
+      const { client } = replayFixture;
+      const collection = users.in(await client.snapshot());
       const [ada, bob, zoe] = USERS;
-      assert.deepEqual(await all.scan({}).toArray(), USERS);
-      assert.deepEqual(await all.byCity.scan({}).toArray(), [zoe, bob, ada]);
-      assert.deepEqual(await all.byEmail.scan({}).toArray(), [ada, zoe]);
-      assert.deepEqual(await all.byCity.scan({}, { cursor: token("index forward", release) }).toArray(), [
-        ada,
-      ]);
+      assert.deepEqual(await collection.scan({}).toArray(), USERS);
+      assert.deepEqual(await collection.byCity.scan({}).toArray(), [zoe, bob, ada]);
+      assert.deepEqual(await collection.byEmail.scan({}).toArray(), [ada, zoe]);
       assert.deepEqual(
-        await all.byCity.scan({}, { cursor: token("index reverse", release), reverse: true }).toArray(),
+        await collection.byCity.scan({}, { cursor: token("index forward", release) }).toArray(),
+        [
+          ada,
+        ],
+      );
+      assert.deepEqual(
+        await collection.byCity.scan({}, { cursor: token("index reverse", release), reverse: true })
+          .toArray(),
         [
           zoe,
         ],
@@ -73,30 +77,30 @@ for (const release of RELEASES) {
     },
   );
 
-  test(`${release}: expiring entries keep their TTL and are swept`, SLOW, async () => {
-    await using world = await replay({}, release);
-    const { client, cluster } = world;
-    const all = codes.in(await client.snapshot());
-    assert.deepEqual(await all.scan({}).toArray(), [{ key: "forever", value: "" }, {
+  test(`${release}: expiring entries keep their TTL and are swept`, LONG_TIMEOUT, async () => {
+    await using replayFixture = await replay({}, release);
+    const { client, cluster } = replayFixture;
+    const collection = expiringCodes.in(await client.snapshot());
+    assert.deepEqual(await collection.scan({}).toArray(), [{ key: "forever", value: "" }, {
       key: "hour",
       value: "4711",
     }]);
-    assert.deepEqual([await all.expiresAtMs("forever"), await all.expiresAtMs("hour")], [
+    assert.deepEqual([await collection.expiresAtMs("forever"), await collection.expiresAtMs("hour")], [
       Infinity,
       START_MS + HOUR_MS,
     ]);
     cluster.jumpTso(2 * HOUR_MS);
-    assert.equal((await codes.sweep(client)).removed, 1);
+    assert.equal((await expiringCodes.sweep(client)).removed, 1);
     const stored = (await client.snapshot()).sub("code/", { key: codec.utf8 });
     assert.deepEqual(await stored.scanKeys({}).toArray(), ["forever"]);
   });
 
   test(
     `${release}: a KV database keeps its keys, values, versionstamps, TTLs and list cursors`,
-    SLOW,
+    LONG_TIMEOUT,
     async () => {
-      await using world = await replay({}, release);
-      await using kv = await openKv(world.client);
+      await using replayFixture = await replay({}, release);
+      await using kv = await openKv(replayFixture.client);
       const values = await Array.fromAsync(kv.list({ prefix: ["value"] }));
       assertValues(Object.fromEntries(values.map(({ key, value }) => [key[1], value])));
       const list = (options: { cursor?: string; reverse?: boolean }): Promise<unknown[]> =>
@@ -111,37 +115,37 @@ for (const release of RELEASES) {
       assert.deepEqual(await kv.get(check.key), { ...check, value: 1 });
       const result = await kv.atomic().check(check).set(["new"], 1).commit();
       assert.ok(result.ok && result.versionstamp > check.versionstamp);
-      world.cluster.jumpTso(2 * HOUR_MS);
+      replayFixture.cluster.jumpTso(2 * HOUR_MS);
       // get() does not contact PD, so fetch a timestamp first to make the client observe the TSO jump.
-      await world.client.snapshot();
+      await replayFixture.client.snapshot();
       assert.equal((await kv.get(check.key)).value, null);
     },
   );
 
   test(
     `${release}: queued messages keep their delay, backoff schedule and undelivered keys`,
-    SLOW,
+    LONG_TIMEOUT,
     async () => {
-      await using world = await replay({}, release);
-      await using kv = await openKv(world.client);
-      const seen: unknown[] = [];
-      const listening = kv.listenQueue((message) => {
-        seen.push(message);
+      await using replayFixture = await replay({}, release);
+      await using kv = await openKv(replayFixture.client);
+      const received: unknown[] = [];
+      const listenPromise = kv.listenQueue((message) => {
+        received.push(message);
         if (message === "failing") throw new Error("Expected failure");
       });
       await until(async () => (await kv.get(["undelivered"])).value === "failing", "undelivered key", 60_000);
-      assert.deepEqual(seen.filter((message) => message !== "failing"), [{ job: 1n }]);
-      assert.equal(seen.length, 3);
-      world.cluster.jumpTso(2 * HOUR_MS);
-      await until(() => seen.includes("delayed"), "delayed message", 60_000);
+      assert.deepEqual(received.filter((message) => message !== "failing"), [{ job: 1n }]);
+      assert.equal(received.length, 3);
+      replayFixture.cluster.jumpTso(2 * HOUR_MS);
+      await until(() => received.includes("delayed"), "delayed message", 60_000);
       await kv.close();
-      await listening;
+      await listenPromise;
     },
   );
 
-  test(`${release}: the Next.js cache keeps its entries and revalidated tags`, SLOW, async () => {
-    await using world = await replay({}, release);
-    const cache = createNextCacheHandler(world.client, { sweepEveryMs: 0 });
+  test(`${release}: the Next.js cache keeps its entries and revalidated tags`, LONG_TIMEOUT, async () => {
+    await using replayFixture = await replay({}, release);
+    const cache = createNextCacheHandler(replayFixture.client, { sweepEveryMs: 0 });
     for (const key of ["fresh", LONG_KEY, "stale"]) {
       const entry = await cache.get(key, []);
       assert.deepEqual({ ...entry, value: await new Response(entry?.value).text() }, {
@@ -154,10 +158,10 @@ for (const release of RELEASES) {
     assert.equal(await cache.get("expired", []), undefined);
   });
 
-  test(`${release}: scan and job cursors resume`, SLOW, async () => {
-    await using world = await replay({}, release);
+  test(`${release}: scan and job cursors resume`, LONG_TIMEOUT, async () => {
+    await using replayFixture = await replay({}, release);
     const range = { prefix: "file/" };
-    const snapshot = await world.client.snapshot();
+    const snapshot = await replayFixture.client.snapshot();
     assert.deepEqual(
       await snapshot.scan(range, { cursor: token("scan forward", release) }).toArray(),
       FILE_ENTRIES.slice(2),
@@ -167,19 +171,21 @@ for (const release of RELEASES) {
       FILE_ENTRIES.toReversed().slice(2),
     );
     const bounds: Uint8Array[] = [];
-    await world.client.ranges.run(range, ({ range }) => bounds.push(range.start, range.end), {
+    await replayFixture.client.ranges.run(range, ({ range }) => bounds.push(range.start, range.end), {
       cursor: token("job", release),
     });
     assert.deepEqual(bounds.map(codec.utf8.decode), ["file/g", "file0"]);
   });
 
-  test(`${release}: change feed cursors resume without a gap or a duplicate`, SLOW, async () => {
-    await using world = await replay({}, release);
-    await world.client.transaction((txn) => txn.put("feed/a", "4"));
+  test(`${release}: change feed cursors resume without a gap or a duplicate`, LONG_TIMEOUT, async () => {
+    await using replayFixture = await replay({}, release);
+    await replayFixture.client.transaction((txn) => txn.put("feed/a", "4"));
     const valuesSince = async (name: string): Promise<unknown[]> => {
       const values: unknown[] = [];
       for await (
-        const { changes } of world.client.changes({ prefix: "feed/" }, { since: token(name, release) })
+        const { changes } of replayFixture.client.changes({ prefix: "feed/" }, {
+          since: token(name, release),
+        })
       ) {
         values.push(...changes.map(({ value }) => value && codec.utf8.decode(value)));
         if (values.includes("4")) break;
@@ -193,17 +199,21 @@ for (const release of RELEASES) {
     ], ["4"]]);
   });
 
-  test(`${release}: an unfinished flashback resumes from its cursor and completes`, SLOW, async () => {
-    await using world = await replay({}, release);
-    const { client } = world;
-    const range = { prefix: "flash/" };
-    const to = BigInt(token("flashback to", release)) as Timestamp;
-    await client.plan(Kv.kvPrepareFlashbackToVersion, {
-      version: to,
-      startTs: BigInt(token("flashback startTs", release)),
-    })
-      .toRegionsOf(range, ({ start, end }) => ({ startKey: start, endKey: end })).run();
-    await client.ranges.flashback(range, { to, cursor: token("flashback", release) });
-    assert.deepEqual(await (await client.snapshot()).get("flash/a"), codec.utf8.encode("old"));
-  });
+  test(
+    `${release}: an unfinished flashback resumes from its cursor and completes`,
+    LONG_TIMEOUT,
+    async () => {
+      await using replayFixture = await replay({}, release);
+      const { client } = replayFixture;
+      const range = { prefix: "flash/" };
+      const to = BigInt(token("flashback to", release)) as Timestamp;
+      await client.plan(Kv.kvPrepareFlashbackToVersion, {
+        version: to,
+        startTs: BigInt(token("flashback startTs", release)),
+      })
+        .toRegionsOf(range, ({ start, end }) => ({ startKey: start, endKey: end })).run();
+      await client.ranges.flashback(range, { to, cursor: token("flashback", release) });
+      assert.deepEqual(await (await client.snapshot()).get("flash/a"), codec.utf8.encode("old"));
+    },
+  );
 }

@@ -184,9 +184,9 @@ test("begin() accepts every option and supports writes, locks, savepoints and st
   txn.insert("new", "1", insert);
   txn.assertNotExists("other");
   txn.put("other", "1");
-  const place: Savepoint = txn.savepoint();
+  const savepoint: Savepoint = txn.savepoint();
   txn.delete("b");
-  txn.rollbackTo(place);
+  txn.rollbackTo(savepoint);
   const statement: StatementOptions = { current: true, maxRuns: 3, waitMs: 1_000 };
   const before = await txn.statement(async (reader: Reader) => {
     txn.put("c", "3");
@@ -234,21 +234,21 @@ test("snapshot() accepts every option and supports versioned and historical read
     cacheBytes: 10_000,
     details,
   };
-  const old: Snapshot = await client.snapshot(options);
-  assert.equal(text(await old.get("a")), "1");
-  assert.equal(await old.has("b"), false);
-  assert.equal((await old.batchGet(["a", "b"], call)).size, 1);
-  const version: VersionedValue | undefined = await old.getVersioned("a", call);
-  assert.ok(version !== undefined && version.commitTs <= old.ts && text(version.value) === "1");
-  assert.equal((await old.batchGetVersioned(["a"], call)).get("a")?.commitTs, version.commitTs);
+  const oldSnapshot: Snapshot = await client.snapshot(options);
+  assert.equal(text(await oldSnapshot.get("a")), "1");
+  assert.equal(await oldSnapshot.has("b"), false);
+  assert.equal((await oldSnapshot.batchGet(["a", "b"], call)).size, 1);
+  const version: VersionedValue | undefined = await oldSnapshot.getVersioned("a", call);
+  assert.ok(version !== undefined && version.commitTs <= oldSnapshot.ts && text(version.value) === "1");
+  assert.equal((await oldSnapshot.batchGetVersioned(["a"], call)).get("a")?.commitTs, version.commitTs);
   const scan: SnapshotScanOptions = { limit: 1, sampleStep: 0 };
-  assert.equal((await old.scan({}, scan).toArray()).length, 1);
-  assert.equal((await old.scanKeys({}, scan).toArray()).length, 1);
-  assert.equal(text(await old.with({ timeoutMs: 5_000 }).get("a")), "1");
-  assert.equal(await old.sub("", { key: codec.utf8, value: codec.utf8 }).get("a"), "1");
-  const now = await client.snapshot({ ts: "latest" });
-  assert.equal(text(await now.get("a")), "2");
-  assert.equal(text(await now.at(first.ts).get("a")), "1");
+  assert.equal((await oldSnapshot.scan({}, scan).toArray()).length, 1);
+  assert.equal((await oldSnapshot.scanKeys({}, scan).toArray()).length, 1);
+  assert.equal(text(await oldSnapshot.with({ timeoutMs: 5_000 }).get("a")), "1");
+  assert.equal(await oldSnapshot.sub("", { key: codec.utf8, value: codec.utf8 }).get("a"), "1");
+  const latestSnapshot = await client.snapshot({ ts: "latest" });
+  assert.equal(text(await latestSnapshot.get("a")), "2");
+  assert.equal(text(await latestSnapshot.at(first.ts).get("a")), "1");
   for (const stale of [{ staleMs: 1 }, { maxStaleMs: 1_000 }, { ts: first.ts, staleRead: true }]) {
     assert.ok((await client.snapshot(stale)).ts > 0n);
   }
@@ -256,8 +256,8 @@ test("snapshot() accepts every option and supports versioned and historical read
   const requests: ReadonlyMap<string, RequestTally> = details.requests;
   const scans: ScanTally = details.scan;
   const pool: PoolTally = details.pool;
-  const answers: ReplicaTally = details.replicas;
-  assert.ok(requests.size > 0 && scans.totalVersions >= 0n && pool.polls >= 0 && answers.leaders > 0);
+  const replicaStats: ReplicaTally = details.replicas;
+  assert.ok(requests.size > 0 && scans.totalVersions >= 0n && pool.polls >= 0 && replicaStats.leaders > 0);
   const numbers = [
     ...[...requests.values()].flatMap(({ count, totalMs }) => [count, totalMs]),
     ...[
@@ -268,7 +268,7 @@ test("snapshot() accepts every option and supports versioned and historical read
       scans.blockCacheHits,
     ],
     ...[pool.wallMs, pool.queueMs, pool.maxQueueMs, pool.cpuMs],
-    ...[answers.followers, answers.staleHits, answers.staleMisses],
+    ...[replicaStats.followers, replicaStats.staleHits, replicaStats.staleMisses],
     ...[details.cacheHits, details.locks, details.lockMs, details.waits.size, details.toString().length],
     ...[details.time.waitMs, details.time.processMs, details.time.kvReadMs, details.time.rpcMs],
   ];
@@ -284,8 +284,8 @@ test("client.locks lists lock waits, reports a transaction's status and resolves
   const txn = await client.begin();
   txn.put("a", "1");
   await txn.commit();
-  const fate = await locks.endOf({ startTs: txn.startTs, primary: "a" }, call);
-  assert.deepEqual(fate, { state: "committed", commitTs: txn.commitTs });
+  const outcome = await locks.endOf({ startTs: txn.startTs, primary: "a" }, call);
+  assert.deepEqual(outcome, { state: "committed", commitTs: txn.commitTs });
   const options: ResolveLocksOptions = {
     ...call,
     readTs: timestampOf(1n, 0n),

@@ -13,7 +13,7 @@ import { type Backend, type Capability, contract, type Fixture } from "./backend
 import { writeEmpty } from "./txn_empty_suite.ts";
 import { scanAll, splitAt, text, write } from "./txn_fixture.ts";
 
-const WAIT_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 const DATA = { "café": "thé\r\n", "formula": "=1+1", "path": "C:\\x41\\\\", "phone": "+44 20" };
 
 interface CliFixture extends Fixture {
@@ -37,7 +37,7 @@ function cliContract(
       "--api-version",
       String(apiVersion),
       "--timeout-ms",
-      String(WAIT_MS),
+      String(TIMEOUT_MS),
     ];
     if (backend.mode === "txn") clusterArgs.push("--txn");
     if (keyspace !== undefined) clusterArgs.push("--keyspace", keyspace);
@@ -50,7 +50,7 @@ function cliContract(
   });
 }
 
-function keysAndDumps(backend: Backend): void {
+function keyAndDumpTests(backend: Backend): void {
   cliContract(
     backend,
     "put, get, scan, delete, dump and load round-trip keys and values",
@@ -93,7 +93,7 @@ function keysAndDumps(backend: Backend): void {
 }
 
 export function rawCliSuite(backend: Backend): void {
-  keysAndDumps(backend);
+  keyAndDumpTests(backend);
 
   cliContract(
     backend,
@@ -145,7 +145,7 @@ interface Target extends AsyncDisposable {
 }
 
 /** Opens the copy target: another keyspace if the cluster can create one, otherwise a playground. */
-async function targetOf(backend: Backend, fixture: CliFixture): Promise<Target> {
+async function openTarget(backend: Backend, fixture: CliFixture): Promise<Target> {
   const { prefix, cluster, control } = fixture;
   const copy = [...fixture.clusterArgs, "copy", "--state", fixture.file("state"), "--to"];
   if (backend.lacks.keyspaces === undefined) {
@@ -157,7 +157,7 @@ async function targetOf(backend: Backend, fixture: CliFixture): Promise<Target> 
   const { apiVersion, keyspace } = cluster.options;
   const keyspaces = keyspace === undefined ? undefined : [keyspace];
   const other = await Playground.start({ apiVersion, keyspaces, dataMode: "txn", clusterId: 77n, ports: {} });
-  const client = await connect(other, { dataMode: "txn", keyspace, timeoutMs: WAIT_MS });
+  const client = await connect(other, { dataMode: "txn", keyspace, timeoutMs: TIMEOUT_MS });
   copy.push(other.pdAddresses.join());
   return { client, prefix, copy, [Symbol.asyncDispose]: () => client.close().then(() => other.close()) };
 }
@@ -183,7 +183,7 @@ async function withoutLeader(
 }
 
 export function txnCliSuite(backend: Backend): void {
-  keysAndDumps(backend);
+  keyAndDumpTests(backend);
   exportTests(backend);
   copyTests(backend);
   backupTests(backend);
@@ -291,7 +291,7 @@ function exportTests(backend: Backend): void {
     });
     await prewritten.promise;
     const exportPromise = tikv(...clusterArgs, "txn", "export", path, "--prefix", prefix);
-    await until(() => existsSync(path), "the export starts", WAIT_MS);
+    await until(() => existsSync(path), "the export starts", TIMEOUT_MS);
     await withoutLeader(fixture, "phone", async () => {
       killed.resolve();
       const [{ code, err }] = await Promise.all([exportPromise, writePromise]);
@@ -310,7 +310,7 @@ function copyTests(backend: Backend): void {
     ...needs,
     "gc",
   ], async (fixture) => {
-    await using copyTarget = await targetOf(backend, fixture);
+    await using copyTarget = await openTarget(backend, fixture);
     // An unbounded range must not contain the keys of other tests.
     const prefix = `\u{10ffff}${fixture.prefix}`;
     const [source, target] = [{ ...fixture, prefix }, { ...copyTarget, prefix }];
@@ -331,7 +331,7 @@ function copyTests(backend: Backend): void {
   });
 
   cliContract(backend, "copy detects changes that cancel out in the checksum", needs, async (fixture) => {
-    await using target = await targetOf(backend, fixture);
+    await using target = await openTarget(backend, fixture);
     const copy = [...target.copy, "--prefix", fixture.prefix, "--once"];
     await write(fixture, { ada: "100", bob: "100" });
     assert.match(await tikvOk(...copy), /^equal/);
@@ -350,10 +350,10 @@ function copyTests(backend: Backend): void {
   });
 
   cliContract(backend, "copy survives a killed store and SIGTERM", [...needs, "stores"], async (fixture) => {
-    await using target = await targetOf(backend, fixture);
+    await using target = await openTarget(backend, fixture);
     const copy = [...target.copy, "--prefix", fixture.prefix];
     const waitForKey = (key: string): Promise<void> =>
-      until(async () => key in await scanAll(target), key, WAIT_MS);
+      until(async () => key in await scanAll(target), key, TIMEOUT_MS);
     await write(fixture, { a: "1" });
     const terminate = interruptLater("SIGTERM");
     const copyPromise = tikv(...copy);
@@ -374,7 +374,7 @@ function backupTests(backend: Backend): void {
   cliContract(backend, "a backup can be restored to any commit, even into another keyspace or cluster", [
     "change-feed",
   ], async (fixture) => {
-    await using target = await targetOf(backend, fixture);
+    await using target = await openTarget(backend, fixture);
     const { clusterArgs, prefix } = fixture;
     const backup = [...clusterArgs, "backup", fixture.file("backup"), "--prefix", prefix, "--once"];
     await write(fixture, DATA);

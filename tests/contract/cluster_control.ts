@@ -22,11 +22,11 @@ export function clusterControl(target: readonly string[], options: ConnectOption
       // If the region already has an operator, PD waits for a split that never happens, so retry.
       await until(
         async () => {
-          await client.pd.splitRegions([start], { timeoutMs: SPLIT_LIMIT_MS }).catch(ignoreTimeouts);
+          await client.pd.splitRegions([start], { timeoutMs: SPLIT_TIMEOUT_MS }).catch(ignoreTimeouts);
           return equalBytes((await regionOf(client, start)).start, start);
         },
         "a region begins at the key",
-        MOVE_LIMIT_MS,
+        TRANSFER_TIMEOUT_MS,
       );
     },
     async merge(key): Promise<void> {
@@ -72,11 +72,11 @@ export function clusterControl(target: readonly string[], options: ConnectOption
           return false;
         },
         "the leader has moved",
-        MOVE_LIMIT_MS,
+        TRANSFER_TIMEOUT_MS,
       );
     },
     async createKeyspace(name, config): Promise<void> {
-      await using client = await connect([...target], { ...options, pdTimeoutMs: MOVE_LIMIT_MS });
+      await using client = await connect([...target], { ...options, pdTimeoutMs: TRANSFER_TIMEOUT_MS });
       try {
         await client.pd.http("POST", "/pd/api/v2/keyspaces", { body: { name, config } });
       } catch (cause) {
@@ -141,6 +141,6 @@ export async function restartStores(cluster: LocalCluster): Promise<void> {
   if (stopped.length > 0) await cluster.ready();
 }
 
-const SPLIT_LIMIT_MS = 2_000;
+const SPLIT_TIMEOUT_MS = 2_000;
 const RESUBMIT_INTERVAL_MS = 200;
-const MOVE_LIMIT_MS = 60_000;
+const TRANSFER_TIMEOUT_MS = 60_000;

@@ -32,7 +32,7 @@ const {
   TIKV_KEYSPACE: keyspace,
   TIKV_SERVER_PROFILE: profile,
   TIKV_LACKS: lacks = "",
-  TIKV_HAS: grants = "",
+  TIKV_HAS: extraCapabilities = "",
   TIKV_CLUSTER_DIR: folder,
 } = process.env;
 
@@ -100,16 +100,16 @@ function clusterBackend(target: string): Backend {
   if (reasons["commit-ts"] === undefined) reasons["no-commit-ts"] = "reads return the commit timestamp";
   if (reasons["new-pd"] === undefined) reasons["old-pd"] = "its PD has GC states";
   if (apiVersion === "v1ttl") reasons["transactions"] = "API V1 with TTL does not support transactions";
-  for (const name of capabilitiesOf("TIKV_HAS", grants)) {
+  for (const name of capabilitiesOf("TIKV_HAS", extraCapabilities)) {
     if (name !== "keyspaces" && name !== "leaders" && name !== "gc") {
       throw new RangeError(`Cannot have "${name}" (TIKV_HAS): expected keyspaces, leaders or gc`);
     }
     if (name !== "keyspaces" || apiVersion === 2) delete reasons[name];
   }
-  const local = folder ? new LocalCluster(folder) : undefined;
-  if (local !== undefined) {
+  const localCluster = folder ? new LocalCluster(folder) : undefined;
+  if (localCluster !== undefined) {
     delete reasons["merge"];
-    if (local.spec.stores >= 3) delete reasons["stores"];
+    if (localCluster.spec.stores >= 3) delete reasons["stores"];
     else reasons["stores"] = reasons["leaders"] = reasons["followers"] = "it has fewer than three stores";
   }
   for (const name of capabilitiesOf("TIKV_LACKS", lacks)) reasons[name] ??= "listed in TIKV_LACKS";
@@ -119,13 +119,13 @@ function clusterBackend(target: string): Backend {
     mode,
     lacks: reasons,
     open: async () => {
-      processes ??= local && await processControl(local, options);
+      processes ??= localCluster && await processControl(localCluster, options);
       return {
         control: { ...clusterControl(target.split(","), options), ...processes },
         target: target.split(","),
         options,
-        leaks: () => local?.stores.flatMap((store) => store.panic() ?? []) ?? [],
-        close: async () => local && await restartStores(local),
+        leaks: () => localCluster?.stores.flatMap((store) => store.panic() ?? []) ?? [],
+        close: async () => localCluster && await restartStores(localCluster),
       };
     },
   };

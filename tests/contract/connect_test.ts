@@ -7,7 +7,7 @@ import { createServer, type Server } from "node:net";
 import { test } from "node:test";
 import { connect, type ConnectOptions, TikvError } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { deadPort } from "../helpers/network_faults.ts";
+import { closedPort } from "../helpers/network_faults.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { until } from "../helpers/until.ts";
 
@@ -37,7 +37,7 @@ async function listen(
 }
 
 async function freeAddress(): Promise<string> {
-  return `127.0.0.1:${await deadPort()}`;
+  return `127.0.0.1:${await closedPort()}`;
 }
 
 /** Asserts that connect() fails with one of the error kinds and leaks no timer. */

@@ -332,31 +332,31 @@ export function txnCountSuite(backend: Backend): void {
     "count() omits expired entries that have not been swept yet",
     { needs },
     async (fixture) => {
-      const codes = defineExpiring({ prefix: "code/", key: codec.uint64, value: codec.utf8 });
+      const expiringCodes = defineExpiring({ prefix: "code/", key: codec.uint64, value: codec.utf8 });
       await write(fixture, (txn) => {
         // Of 400 entries, 100 never expire and 100 expire later. The others expired long ago, or just now.
         const times = [Infinity, physicalMsOf(txn.readTs) + 3_600_000, 1, physicalMsOf(txn.readTs)];
-        for (let n = 0; n < 400; n++) codes.in(txn).put(BigInt(n), "", { expiresAtMs: times[n % 4] });
+        for (let n = 0; n < 400; n++) expiringCodes.in(txn).put(BigInt(n), "", { expiresAtMs: times[n % 4] });
       });
       // These writes leave three stale expiry index keys: one for a live entry, one for a deleted entry, and a
       // duplicate for an expired entry.
       await write(fixture, (txn) => {
-        codes.in(txn).put(2n, "revived");
-        codes.in(txn).delete(6n);
-        codes.in(txn).put(10n, "", { expiresAtMs: 60_000 });
+        expiringCodes.in(txn).put(2n, "revived");
+        expiringCodes.in(txn).delete(6n);
+        expiringCodes.in(txn).put(10n, "", { expiresAtMs: 60_000 });
       });
       const { client, methods } = await recordingClient(fixture);
-      const view = codes.in((await client.snapshot()).sub(fixture.prefix));
+      const view = expiringCodes.in((await client.snapshot()).sub(fixture.prefix));
       assert.equal(await view.count({}), 201);
       assert.ok(methods.includes("Coprocessor"));
       assert.equal(await view.count({ start: 100n }), 150);
       assert.equal(await view.count({ end: 12n }), 7);
       assert.equal(await view.count({ start: 400n }), 0);
       await write(fixture, async (txn) => {
-        codes.in(txn).put(0n, "", { ttlMs: 0 });
-        codes.in(txn).put(3n, "");
-        codes.in(txn).put(400n, "");
-        assert.equal(await codes.in(txn).count({}), 202);
+        expiringCodes.in(txn).put(0n, "", { ttlMs: 0 });
+        expiringCodes.in(txn).put(3n, "");
+        expiringCodes.in(txn).put(400n, "");
+        assert.equal(await expiringCodes.in(txn).count({}), 202);
       });
     },
   );

@@ -21,7 +21,7 @@ interface Series {
 /** Labels that Prometheus adds when it scrapes. */
 const SCRAPE_LABELS = new Set(["job", "instance"]);
 
-function seriesOf(page: string): Series[] {
+function parseSeries(page: string): Series[] {
   return page.split("\n").flatMap((line) => {
     const [, name, labels = ""] = /^(\w+)(?:\{(.*)\})? \S+$/.exec(line) ?? [];
     if (name === undefined) return [];
@@ -62,9 +62,9 @@ test("every dashboard query matches a series that the client exports", async () 
   await using fixture = await startObserved(metrics.observe);
   await runWorkload(fixture.client, 1);
   await injectFaults(fixture);
-  await loseStore(fixture, () => metrics.text().includes("store_liveness_state"));
+  await stopStoreUntilDetected(fixture, () => metrics.text().includes("store_liveness_state"));
   await runWorkload(fixture.client, 2);
-  const series = seriesOf(metrics.text());
+  const series = parseSeries(metrics.text());
   const file = new URL("../../docs/grafana/tikv-client.json", import.meta.url);
   const { panels } = JSON.parse(await readFile(file, "utf8")) as { readonly panels: readonly Panel[] };
   const queries = panels.flatMap(({ title, targets = [] }) => targets.map(({ expr }) => ({ title, expr })));
@@ -72,13 +72,13 @@ test("every dashboard query matches a series that the client exports", async () 
   for (const query of queries) assertHasSeries(series, query);
 });
 
-interface Observed extends AsyncDisposable {
+interface ObservedCluster extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
 }
 
 /** Starts a playground on TCP ports and a client that reports to `observe`. */
-async function startObserved(observe: Observer, options: ConnectOptions = {}): Promise<Observed> {
+async function startObserved(observe: Observer, options: ConnectOptions = {}): Promise<ObservedCluster> {
   const cluster = await Playground.start({ stores: 3, ports: {}, apiVersion: 2, splitKeys: ["k3", "k6"] });
   for (const { id } of cluster.stores()) cluster.labelStore(id, { zone: id === 1n ? "a" : "b" });
   const client = await connect([...cluster.pdAddresses], {
@@ -122,15 +122,15 @@ async function runWorkload(client: Client, round: number): Promise<void> {
 }
 
 /** Causes region errors, slow scores, a timeout and a lock wait. */
-async function injectFaults({ cluster, client }: Observed): Promise<void> {
+async function injectFaults({ cluster, client }: ObservedCluster): Promise<void> {
   const faults = [fault.epochNotMatch(), fault.notLeader(), fault.staleCommand()];
   for (const effect of faults) {
-    using _once = cluster.faults.add({ method: "RawGet", times: 1 }, effect);
+    using _faultRule = cluster.faults.add({ method: "RawGet", times: 1 }, effect);
     await client.raw.get("k1");
   }
   for (const { id } of cluster.stores()) cluster.setSlowScore(id, 10);
   await client.raw.get("k1");
-  using _lost = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(80));
+  using _dropRule = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(80));
   await client.raw.get("k1", { timeoutMs: 40 }).catch(() => {});
   // Make a writer wait for another transaction's lock.
   const holder = await client.begin({ mode: "pessimistic" });
@@ -143,7 +143,10 @@ async function injectFaults({ cluster, client }: Observed): Promise<void> {
 }
 
 /** Stops a region leader's store, waits until the client detects the failure, and restarts the store. */
-async function loseStore({ cluster, client }: Observed, isDetected: () => boolean): Promise<void> {
+async function stopStoreUntilDetected(
+  { cluster, client }: ObservedCluster,
+  isDetected: () => boolean,
+): Promise<void> {
   const storeId = cluster.regionOf("k1").leader?.storeId ?? 1n;
   await cluster.stopStore(storeId);
   await until(async () => {

@@ -22,7 +22,7 @@ import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 import type { Transport } from "../../src/rpc/transport.ts";
 import type { OpenCluster } from "./backend.ts";
 
-const LIMIT_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 
 /** A region, its leader and the addresses of its stores. */
 export interface RegionLocation {
@@ -64,14 +64,14 @@ export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
     : createHttp2Transport({ environment: systemEnvironment, observer: noopObserver, tls: options.tls });
   const seeds = isEmbedded ? target.connectOptions().pd : typeof target === "string" ? [target] : target;
   const seed = (seeds[0] ?? assert.fail("no PD address")).replace(/^https?:\/\//, "");
-  const deadline = (): Deadline => Deadline.after(systemEnvironment.clock, LIMIT_MS);
+  const deadline = (): Deadline => Deadline.after(systemEnvironment.clock, TIMEOUT_MS);
 
   const unary: DirectCalls["unary"] = async (address, method, request) => {
     const path = `/${method.parent.typeName}/${method.name}`;
     const kind = method.parent.typeName.startsWith("pdpb") ? "pd" as const : "store" as const;
     const message = toBinary(method.input, create(method.input, request));
-    const reply = await transport.unary({ address, kind }, path, message, { deadline: deadline() });
-    return fromBinary(method.output, reply.message);
+    const response = await transport.unary({ address, kind }, path, message, { deadline: deadline() });
+    return fromBinary(method.output, response.message);
   };
   const { header } = await unary(seed, PD.method.getMembers, {});
   const clusterId = header?.clusterId ?? assert.fail("PD returned no cluster ID");

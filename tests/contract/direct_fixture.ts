@@ -35,7 +35,7 @@ export interface DirectFixture extends AsyncDisposable {
   send(
     request: KeyRequest,
     body: object,
-    options: { readonly address?: string; readonly check: (reply: unknown, label: string) => void },
+    options: { readonly address?: string; readonly check: (response: unknown, label: string) => void },
   ): Promise<void>;
 }
 
@@ -82,8 +82,8 @@ export async function directFixture(
         const name = mode === "raw" ? "RawGet" : "KvGet";
         const context = contextAt(index === 0 ? left : right);
         const request = { context, key: key(text), version: 1n };
-        const reply = await calls.unary(addressOf(leader.storeId), methodOf(name), request as never);
-        return (reply as { regionError?: unknown }).regionError === undefined;
+        const response = await calls.unary(addressOf(leader.storeId), methodOf(name), request as never);
+        return (response as { regionError?: unknown }).regionError === undefined;
       },
     ));
     return left.region.id !== right.region.id && ready.every(Boolean);
@@ -104,12 +104,12 @@ export async function directFixture(
     send: async ({ name, batchCase }, body, { address = left.addressOf(left.leader.storeId), check }) => {
       await checkResponse(
         () => calls.unary(address, methodOf(name), body as never),
-        (reply) => check(reply, `${name} as a unary call`),
+        (response) => check(response, `${name} as a unary call`),
       );
       if (batchCase === undefined) return;
       await checkResponse(
         () => calls.batched(address, batchCase, body),
-        (reply) => check(reply, `${name} in a batch`),
+        (response) => check(response, `${name} in a batch`),
       );
     },
     [Symbol.asyncDispose]: () => calls.close(),
@@ -120,13 +120,16 @@ export async function directFixture(
  * Sends a request and checks the response. Retries if the check fails because of NotLeader during an
  * election.
  */
-async function checkResponse(send: () => Promise<unknown>, check: (reply: unknown) => void): Promise<void> {
+async function checkResponse(
+  send: () => Promise<unknown>,
+  check: (response: unknown) => void,
+): Promise<void> {
   await until(async () => {
-    const reply = await send();
-    const { notLeader } = (reply as ErrorFields).regionError ?? {};
+    const response = await send();
+    const { notLeader } = (response as ErrorFields).regionError ?? {};
     const isElecting = notLeader !== undefined && notLeader.leader === undefined;
     try {
-      check(reply);
+      check(response);
     } catch (error) {
       if (!isElecting) throw error;
       return false;
@@ -140,8 +143,8 @@ export function peerOf(context: Context): NonNullable<Context["peer"]> {
 }
 
 /** Extracts the error message from whichever response field carries it. */
-export function errorMessageOf(reply: unknown): string {
-  const { regionError, error, errors, pairs, kvs } = reply as ErrorFields;
+export function errorMessageOf(response: unknown): string {
+  const { regionError, error, errors, pairs, kvs } = response as ErrorFields;
   if (regionError !== undefined) return `a region error: ${regionError.message}`;
   if (typeof error === "string") return error;
   return error?.abort ?? errors?.[0]?.abort ?? [...pairs ?? [], ...kvs ?? []][0]?.error?.abort ?? "";

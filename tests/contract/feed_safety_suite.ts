@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
 import { type ChangeEvent, codec } from "../../mod.ts";
-import { changesUpTo, leaveStaleLock, started } from "../helpers/feeds.ts";
+import { changesUpTo, leaveStaleLock, startIterator } from "../helpers/feeds.ts";
 import { type Backend, contract } from "./backend.ts";
 import { namesOf, splitAt, text, write } from "./txn_fixture.ts";
 
@@ -16,7 +16,7 @@ export function feedSafetySuite(backend: Backend): void {
     // The prefix is in the last region, where TiKV ignores both bounds.
     const prefix = `~${fixture.prefix}`;
     const { ts } = await client.snapshot();
-    const liveFeed = await started(client.changes({ start: `${prefix}z` }));
+    const liveFeed = await startIterator(client.changes({ start: `${prefix}z` }));
     await write({ client, prefix }, { y: "1", z: "1" });
     const end = await client.pd.timestamp();
     for (const feed of [liveFeed, client.changes({ start: `${prefix}z` }, { since: ts })]) {
@@ -34,8 +34,8 @@ export function feedSafetySuite(backend: Backend): void {
       // stale lock.
       const other = await fixture.connect();
       const [feed] = await Promise.all([
-        started(client.changes({ prefix: `${prefix}s` }).sub(prefix)),
-        started(other.changes({ prefix: `${prefix}t` })),
+        startIterator(client.changes({ prefix: `${prefix}s` }).sub(prefix)),
+        startIterator(other.changes({ prefix: `${prefix}t` })),
       ]);
       await leaveStaleLock(client, `${prefix}s`);
       await write(fixture, { s2: "2" });
@@ -59,7 +59,7 @@ export function feedSafetySuite(backend: Backend): void {
           // Both feeds find the lock in their incremental scans. Each subscription keeps the store's lock
           // resolver state alive for the other.
           for (const reader of call.method === "KvCommit" ? readers.splice(0) : []) {
-            feeds.push(await started(reader.changes({ prefix }, { since }).sub(prefix)));
+            feeds.push(await startIterator(reader.changes({ prefix }, { since }).sub(prefix)));
           }
           return await next(call);
         }],
@@ -82,8 +82,8 @@ export function feedSafetySuite(backend: Backend): void {
     const { ts: to } = await client.snapshot();
     await write(fixture, { pa: "2", pz: "2" });
     const [feed, watch] = await Promise.all([
-      started(client.changes({ prefix: `${prefix}pz` }).sub(prefix)),
-      started(client.watch([`${prefix}pz`], { value: codec.utf8 })),
+      startIterator(client.changes({ prefix: `${prefix}pz` }).sub(prefix)),
+      startIterator(client.watch([`${prefix}pz`], { value: codec.utf8 })),
     ]);
     const slowClient = await fixture.connect({
       interceptors: [async (call, next) => {
@@ -124,7 +124,7 @@ export function feedSafetySuite(backend: Backend): void {
     const { ts: since } = await client.snapshot();
     for (const a of ["1", "2"]) await write(fixture, { a });
     const stop = new AbortController();
-    const feed = await started(client.changes({ prefix }, { since, signal: stop.signal }));
+    const feed = await startIterator(client.changes({ prefix }, { since, signal: stop.signal }));
     stop.abort(new Error("lease lost"));
     await assert.rejects(feed.next(), stop.signal.reason);
   });
@@ -153,8 +153,8 @@ export function feedSafetySuite(backend: Backend): void {
     const { client, control, prefix } = fixture;
     await splitAt(fixture, "m");
     const [feed, watch] = await Promise.all([
-      started(client.changes({ prefix }).sub(prefix)),
-      started(client.watch([`${prefix}z`], { value: codec.utf8 })),
+      startIterator(client.changes({ prefix }).sub(prefix)),
+      startIterator(client.watch([`${prefix}z`], { value: codec.utf8 })),
     ]);
     for (const id of control.storeIds()) {
       await write(fixture, { a: "up", z: "up" });

@@ -56,7 +56,7 @@ export function kvSuite(backend: Backend): void {
         await keysOf(kv, ["log"]),
         versionstamps.toSorted().map((versionstamp) => ["log", versionstamp]),
       );
-      for (const each of databases) each.close();
+      for (const database of databases) database.close();
     },
   );
 
@@ -94,13 +94,13 @@ export function kvSuite(backend: Backend): void {
       using kv = open(client, prefix);
       const add = () => kv.atomic().sum(["n"], 1n).set(["log", kv.commitVersionstamp()], 0).commit();
       const before = [add(), add()];
-      const stale = kv.atomic().check({ key: ["n"], versionstamp: null }).delete(["n"]).commit();
-      const invalid = assert.rejects(kv.atomic().set(["n"], "text").sum(["n"], 1n).commit(), TypeError);
-      const versionstamps = (await Promise.all([...before, add(), add()])).map((each) =>
-        each.ok && each.versionstamp
+      const staleResult = kv.atomic().check({ key: ["n"], versionstamp: null }).delete(["n"]).commit();
+      const rejection = assert.rejects(kv.atomic().set(["n"], "text").sum(["n"], 1n).commit(), TypeError);
+      const versionstamps = (await Promise.all([...before, add(), add()])).map((database) =>
+        database.ok && database.versionstamp
       );
-      await invalid;
-      assert.deepEqual(await stale, { ok: false });
+      await rejection;
+      assert.deepEqual(await staleResult, { ok: false });
       assert.deepEqual(await keysOf(kv, ["log"]), versionstamps.map((versionstamp) => ["log", versionstamp]));
       assert.deepEqual(await kv.get(["n"]), {
         key: ["n"],
@@ -170,8 +170,8 @@ export function kvSuite(backend: Backend): void {
       const databases = [open(client, prefix), open(client, prefix)];
       const [kv] = databases;
       assert.ok(kv !== undefined);
-      const listeners = databases.map((each) =>
-        each.listenQueue((value) => {
+      const listeners = databases.map((database) =>
+        database.listenQueue((value) => {
           messages.push(value);
           if (value === "bad" || messages.filter((first) => first === "twice").length === 1) {
             throw new Error("no");
@@ -190,7 +190,7 @@ export function kvSuite(backend: Backend): void {
         () => messages.filter((first) => first === "twice").length === 2,
         "the message is redelivered",
       );
-      for (const each of databases) each.close();
+      for (const database of databases) database.close();
       await Promise.all(listeners);
       assert.deepEqual(messages, [{ order: 1 }, "bad", "bad", "twice", "twice"]);
       assert.deepEqual(await (await client.snapshot()).scanKeys({ prefix: `queue/${prefix}` }).toArray(), []);

@@ -19,7 +19,7 @@ class Summarizer {
     this.#base = base;
   }
 
-  summarize(reply: unknown): string {
+  summarize(rpcResponse: unknown): string {
     const {
       regionError,
       info,
@@ -38,7 +38,7 @@ class Summarizer {
       commitTs,
       onePcCommitTs,
       minCommitTs,
-    } = reply as AnyResponse;
+    } = rpcResponse as AnyResponse;
     if (regionError !== undefined) return `a region error: ${regionError.message}`;
     if (typeof error === "string" && error !== "") return error;
     const [first] = error === undefined ? errors ?? [] : [error];
@@ -52,7 +52,7 @@ class Summarizer {
         ).join(", ")
       }]`;
     }
-    if (info !== undefined) return this.#mvcc(reply as AnyResponse);
+    if (info !== undefined) return this.#mvcc(rpcResponse as AnyResponse);
     if (locks !== undefined) {
       const actual = `[${locks.map((lock) => this.#lock(lock)).join(", ")}]`;
       return commitTs === undefined ? actual : `${actual} committed ${this.#ms(commitTs)}`;
@@ -107,7 +107,7 @@ class Summarizer {
   /** TxnNotFound counts as "finished", except in response to CheckTxnStatus. */
   #isCheckTxnStatus = false;
 
-  of(method: string): this {
+  forMethod(method: string): this {
     this.#isCheckTxnStatus = method === "KvCheckTxnStatus";
     return this;
   }
@@ -176,10 +176,10 @@ interface AnyResponse {
 }
 
 /** u64::MAX reads the latest version. */
-const LATEST = 2n ** 64n - 1n;
+const MAX_TS = 2n ** 64n - 1n;
 
 /** An upper bound on the timestamp span of a history. */
-const LONGEST_MS = 10_000n;
+const MAX_HISTORY_MS = 10_000n;
 
 const SELF_ROLLED_BACK = 3;
 const LOCK_TYPES: Readonly<Record<number, string>> = {
@@ -199,15 +199,15 @@ async function runHistory(direct: DirectFixture, { steps }: History, { prefix, b
 }): Promise<void> {
   const { calls, left, context, key } = direct;
   const address = left.addressOf(left.leader.storeId);
-  const run: Run = { key, tsAt: (ms) => ms === Infinity ? LATEST : base + (BigInt(ms) << 18n) };
+  const run: Run = { key, tsAt: (ms) => ms === Infinity ? MAX_TS : base + (BigInt(ms) << 18n) };
   const summarizer = new Summarizer(prefix, base);
   const actual: string[] = [];
   const expected: string[] = [];
   for (const [index, [method, bodyOf, response]] of steps.entries()) {
     const { context: overrides, ...body } = bodyOf(run) as { context?: object };
     const request = { ...body, context: { ...context, ...overrides } };
-    const reply = await calls.unary(address, methodOf(method), request as never);
-    actual.push(`${index} ${method}: ${summarizer.of(method).summarize(reply)}`);
+    const rpcResponse = await calls.unary(address, methodOf(method), request as never);
+    actual.push(`${index} ${method}: ${summarizer.forMethod(method).summarize(rpcResponse)}`);
     expected.push(`${index} ${method}: ${response}`);
     // Stop at the first mismatch, because later steps depend on this one.
     if (actual.at(-1) !== expected.at(-1)) break;
@@ -221,7 +221,7 @@ export function mvccSuite(backend: Backend): void {
     contract(backend, `mvcc: ${history.title}`, { needs }, async (fixture) => {
       await using direct = await directFixture(fixture, "txn");
       // Use past timestamps: a store panics on a timestamp that is ahead of PD's TSO.
-      const base = await fixture.client.pd.timestamp() - (LONGEST_MS << 18n);
+      const base = await fixture.client.pd.timestamp() - (MAX_HISTORY_MS << 18n);
       await runHistory(direct, history, { prefix: fixture.prefix, base });
     });
   }

@@ -6,7 +6,7 @@ import { codec, type ScanOptions, type ScanPage } from "../../mod.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
 
 /** A reader over the keys 1 to 9. */
-interface Numbers {
+interface NumberReader {
   scanKeys(
     range: { readonly start?: bigint; readonly end?: bigint },
     options?: ScanOptions<bigint>,
@@ -21,10 +21,10 @@ const NUMBERS = [1n, 2n, 3n, 4n, 5n, 6n, 7n, 8n, 9n];
 const CODECS = { key: codec.uint64, value: codec.utf8 };
 
 /** Runs `body` on each kind of reader of the data mode. */
-async function eachReader(
+async function forEachReader(
   { client, prefix }: Fixture,
   isRaw: boolean,
-  body: (numbers: Numbers) => Promise<void>,
+  body: (numbers: NumberReader) => Promise<void>,
 ): Promise<void> {
   if (isRaw) {
     const view = client.raw.sub(prefix, CODECS);
@@ -54,7 +54,7 @@ export function pagingSuite(backend: Backend): void {
     "a scan with `after` resumes past that key in either direction and stays within its range",
     {},
     async (fixture) => {
-      await eachReader(fixture, isRaw, async (numbers) => {
+      await forEachReader(fixture, isRaw, async (numbers) => {
         const keys = (
           range: { start?: bigint; end?: bigint },
           options: ScanOptions<bigint>,
@@ -71,7 +71,7 @@ export function pagingSuite(backend: Backend): void {
   );
 
   contract(backend, "following cursors returns every page exactly once", {}, async (fixture) => {
-    await eachReader(fixture, isRaw, async (numbers) => {
+    await forEachReader(fixture, isRaw, async (numbers) => {
       for (const reverse of [false, true]) {
         for (const limit of [2, 3, 9, 20]) {
           const pages: bigint[][] = [];
@@ -97,7 +97,7 @@ export function pagingSuite(backend: Backend): void {
   });
 
   contract(backend, "a corrupt cursor, or one from another scan, is rejected", {}, async (fixture) => {
-    await eachReader(fixture, isRaw, async (numbers) => {
+    await forEachReader(fixture, isRaw, async (numbers) => {
       const { cursor = "" } = await numbers.scanKeys({}, { limit: 2 }).toPage();
       const mismatchError = { name: "RangeError", message: /with another range or direction/ };
       assert.throws(() => numbers.scanKeys({}, { cursor, reverse: true }), mismatchError);

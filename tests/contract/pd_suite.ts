@@ -84,7 +84,7 @@ export function pdSuite(backend: Backend): void {
     async (fixture) => {
       const { resourceGroups } = fixture.client.pd;
       const name = `c-${fixture.prefix}`.replaceAll("/", "").slice(0, 32);
-      const missing = "not leader";
+      const missingGroupName = "not leader";
       assert.equal(await resourceGroups.get(name), undefined);
       await resourceGroups.add(name, { unitsPerSecond: 500, backgroundJobs: ["br"] });
       const group = { name, unitsPerSecond: 500, burst: 500, priority: 8, backgroundJobs: ["br"] };
@@ -116,7 +116,7 @@ export function pdSuite(backend: Backend): void {
         consumption,
       });
       assert.deepEqual([await resourceGroups.delete(name), await resourceGroups.delete(name)], [true, false]);
-      await assert.rejects(resourceGroups.change(missing, { priority: 1 }), { kind: "misuse" });
+      await assert.rejects(resourceGroups.change(missingGroupName, { priority: 1 }), { kind: "misuse" });
       assert.equal((await resourceGroups.get("default"))?.burst, "unlimited");
     },
   );

@@ -15,10 +15,10 @@ export function planSuite(backend: Backend): void {
       .toRegionsOf({ prefix }, ({ start, end }) => ({ ranges: [{ startKey: start, endKey: end }] }))
       .retryRegionErrors()
       .concurrency(2);
-    const sum = await plan.merge(0n, (total, reply) => total ^ reply.checksum).run();
+    const sum = await plan.merge(0n, (total, response) => total ^ response.checksum).run();
     assert.equal(sum, (await client.raw.checksum({ prefix })).checksum);
-    const replies = await plan.run({ timeoutMs: 5_000 });
-    assert.deepEqual(replies.map((reply) => reply.totalKvs).sort(), [1n, 2n]);
+    const responses = await plan.run({ timeoutMs: 5_000 });
+    assert.deepEqual(responses.map((response) => response.totalKvs).sort(), [1n, 2n]);
   });
 
   contract(backend, "a plan groups keys by region", { needs: ["split"] }, async (fixture) => {
@@ -29,7 +29,7 @@ export function planSuite(backend: Backend): void {
     const pairCount = await client.plan(Rpc.rawBatchGet, {})
       .toKeys([`${prefix}a`, `${prefix}z`, `${prefix}m`, `${prefix}a`], (keys) => ({ keys }))
       .retryRegionErrors()
-      .merge(0, (count, reply) => count + reply.pairs.length)
+      .merge(0, (count, response) => count + response.pairs.length)
       .run();
     assert.equal(pairCount, 3);
   });
@@ -42,8 +42,8 @@ export function planSuite(backend: Backend): void {
     const plan = client.plan(Rpc.rawBatchGet, {}).toKeys([prefix], (keys) => ({ keys }));
     await assert.rejects(plan.run(), { kind: "region-unavailable" });
     control.fail("RawBatchGet", "epoch-not-match", { times: 1 });
-    const [reply] = await plan.retryRegionErrors().run();
-    assert.equal(reply?.pairs.length, 1);
+    const [response] = await plan.retryRegionErrors().run();
+    assert.equal(response?.pairs.length, 1);
   });
 
   contract(
@@ -51,8 +51,8 @@ export function planSuite(backend: Backend): void {
     "a plan with toStores() sends one request to each store",
     { needs: ["faults"] },
     async ({ client, control }) => {
-      const replies = await client.plan(Rpc.getStoreSafeTS, {}).toStores().run();
-      assert.equal(replies.length, control.storeIds().length);
+      const responses = await client.plan(Rpc.getStoreSafeTS, {}).toStores().run();
+      assert.equal(responses.length, control.storeIds().length);
     },
   );
 }

@@ -52,7 +52,7 @@ export function playgroundBackend(
         ...(hasPorts ? { ports: { tls: tls?.servers } } : {}),
       });
       return {
-        control: controlOf(cluster),
+        control: createClusterControl(cluster),
         target: hasPorts ? cluster.pdAddresses : cluster,
         options: {
           apiVersion,
@@ -78,7 +78,7 @@ function mutualTls(): { readonly servers: PlaygroundTls; readonly clients: Conne
 }
 
 const NO_KEYSPACES = "there are keyspaces in API version 2 only";
-const NO_FAMILIES = "API version 2 has no column families";
+const NO_COLUMN_FAMILIES = "API version 2 has no column families";
 const NO_PREFIXES = "keys have prefixes in API version 2 only";
 const HAS_TTL = "the stores support TTL";
 
@@ -101,13 +101,13 @@ const LACKS: Readonly<Record<"v1" | "v1ttl" | "v2", Partial<Record<Capability, s
   "v2": {
     "plain-v1": HAS_TTL,
     "no-ttl": HAS_TTL,
-    "column-families": NO_FAMILIES,
+    "column-families": NO_COLUMN_FAMILIES,
     "no-prefixes": "keys have prefixes in API version 2",
     "no-commit-ts": RETURNS_COMMIT_TS,
   },
 };
 
-function controlOf(cluster: Playground): ClusterControl {
+function createClusterControl(cluster: Playground): ClusterControl {
   return {
     split: (key) => cluster.split(key),
     merge: (key) => cluster.merge(key),

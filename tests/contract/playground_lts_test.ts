@@ -10,13 +10,13 @@ import { strictnessPdSuite } from "./strictness_pd_suite.ts";
 import { txnFeedSuite } from "./txn_feed_suite.ts";
 import { txnGcSuite } from "./txn_gc_suite.ts";
 import { txnRangesSuite } from "./txn_ranges_suite.ts";
-import { txnGarbageSuite } from "./txn_reads_suite.ts";
+import { txnGcReadsSuite } from "./txn_reads_suite.ts";
 
 const version = "8.5";
 
 for (const apiVersion of [1, 2] as const) {
   const backend = playgroundBackend({ version, apiVersion, mode: "txn" });
-  for (const suite of [txnGarbageSuite, txnGcSuite, gcVersionsSuite, txnRangesSuite]) suite(backend);
+  for (const suite of [txnGcReadsSuite, txnGcSuite, gcVersionsSuite, txnRangesSuite]) suite(backend);
 }
 
 const txn = playgroundBackend({ version, apiVersion: 1, mode: "txn", hasPorts: true });

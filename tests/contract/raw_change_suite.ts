@@ -53,14 +53,14 @@ export function rawChangeSuite(backend: Backend): void {
       await client.raw.sub(prefix).put("b", "1");
       await client.raw.sub(prefix).delete("b");
       const end = await client.pd.timestamp();
-      const seen = new Map<string, boolean>();
+      const existsByKey = new Map<string, boolean>();
       const read = client.changes({ prefix }, { dataMode: "raw", since }).sub(prefix, TEXTS);
       for await (const { kind, ts, changes } of read) {
-        for (const { key, value } of changes) seen.set(key, value !== undefined);
+        for (const { key, value } of changes) existsByKey.set(key, value !== undefined);
         // No earlier change can arrive after this resolved timestamp.
-        if (seen.get("b") === false || (kind === "resolved" && ts >= end)) break;
+        if (existsByKey.get("b") === false || (kind === "resolved" && ts >= end)) break;
       }
-      assert.deepEqual([...seen].sort(), [["a", true], ["b", false]]);
+      assert.deepEqual([...existsByKey].sort(), [["a", true], ["b", false]]);
     },
   );
 
@@ -180,17 +180,17 @@ export function rawChangeSuite(backend: Backend): void {
           isSourceClosed = true;
         }
       }
-      const seen: number[] = [];
+      const existsByKey: number[] = [];
       const readAheadCounts: number[] = [];
       const summary = await view.load(source(), {
         onProgress: ({ entries }) => {
-          seen.push(entries);
+          existsByKey.push(entries);
           readAheadCounts.push(yieldedCount - entries);
         },
       });
       assert.equal(summary.entries, 9_000);
-      assert.deepEqual(seen, seen.toSorted((a, b) => a - b));
-      assert.equal(seen.at(-1), 9_000);
+      assert.deepEqual(existsByKey, existsByKey.toSorted((a, b) => a - b));
+      assert.equal(existsByKey.at(-1), 9_000);
       assert.ok(Math.max(...readAheadCounts) <= 8_193, String(Math.max(...readAheadCounts)));
       assert.equal(isSourceClosed, true);
       assert.equal((await view.scanKeys({}).toArray()).length, 8_500);
@@ -227,8 +227,8 @@ export function rawChangeSuite(backend: Backend): void {
     await assert.rejects(loadPromise, (error) => error === reason);
     assert.equal(closeCount, 1);
     assert.equal(await view.get("b"), "2");
-    const tooLarge = view.load(stalledSource([["x", "x".repeat(9_000_000)]]));
-    await rejectsKind(tooLarge, "too-large");
+    const oversizedLoad = view.load(stalledSource([["x", "x".repeat(9_000_000)]]));
+    await rejectsKind(oversizedLoad, "too-large");
     assert.equal(closeCount, 2);
     const callbackError = new Error("full");
     const failedLoad = view.load(stalledSource([["a", "1"]]), {

@@ -20,9 +20,9 @@ import {
 import { forEachSeed } from "../simulation/seeds.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
 
-const PLAIN = usersWith(codec.json<User>());
-const FIRST = usersWith(codec.json(FIRST_SCHEMA));
-const SECOND = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
+const UNVERSIONED_USERS = usersWith(codec.json<User>());
+const V1_USERS = usersWith(codec.json(FIRST_SCHEMA));
+const V2_USERS = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
 const KEYS = Array.from({ length: 30 }, (_, i) => `u${i}`);
 /** Records that are only ever incremented. */
 const COUNTERS = ["c0", "c1", "c2"];
@@ -54,7 +54,7 @@ async function deploy(fixture: Fixture, seed: number, outcomes: Set<string>): Pr
     try {
       await client.transaction(async (root) => {
         const txn = root.sub(within);
-        const isNewer = users !== SECOND &&
+        const isNewer = users !== V2_USERS &&
           (await txn.getForUpdate(`user/${key}`))?.[0] === "v".charCodeAt(0);
         const collection = users.in(txn);
         if (action === "put") await collection.put(key, user);
@@ -65,7 +65,7 @@ async function deploy(fixture: Fixture, seed: number, outcomes: Set<string>): Pr
       if (visits.has(key)) visits.set(key, (visits.get(key) ?? 0) + 1);
     } catch (error) {
       if (error instanceof UniqueIndexError) outcomes.add("duplicate");
-      else if (error instanceof codec.DecodeError) outcomes.add(users === SECOND ? "invalid" : "newer");
+      else if (error instanceof codec.DecodeError) outcomes.add(users === V2_USERS ? "invalid" : "newer");
       else if (!(error instanceof codec.ValidationError && user.name === "")) throw error;
     }
   };
@@ -79,7 +79,7 @@ async function deploy(fixture: Fixture, seed: number, outcomes: Set<string>): Pr
   };
   let cursor: string | undefined;
   const migrate = async (migrator: Client): Promise<void> => {
-    await SECOND.migrate(migrator, {
+    await V2_USERS.migrate(migrator, {
       within,
       cursor,
       timeoutMs: 60_000,
@@ -109,7 +109,7 @@ async function deploy(fixture: Fixture, seed: number, outcomes: Set<string>): Pr
   };
 
   await client.transaction(async (txn) => {
-    const collection = PLAIN.in(txn.sub(within));
+    const collection = UNVERSIONED_USERS.in(txn.sub(within));
     await collection.put("untouched", { name: "", email: "untouched@X" });
     await Promise.all(
       [...KEYS, ...COUNTERS].map((key, i) =>
@@ -117,26 +117,26 @@ async function deploy(fixture: Fixture, seed: number, outcomes: Set<string>): Pr
       ),
     );
   });
-  await Promise.all([writeMany(PLAIN, 10), writeMany(FIRST, 10)]);
-  await Promise.all([writeMany(FIRST, 30), writeMany(SECOND, 30), migrateWithCrashes()]);
-  await writeMany(FIRST, 5);
+  await Promise.all([writeMany(UNVERSIONED_USERS, 10), writeMany(V1_USERS, 10)]);
+  await Promise.all([writeMany(V1_USERS, 30), writeMany(V2_USERS, 30), migrateWithCrashes()]);
+  await writeMany(V1_USERS, 5);
 
   // The first release has stopped. The operator migrates again and deletes the records that failed to
   // migrate.
-  const { skipped } = await SECOND.migrate(client, { within });
+  const { skipped } = await V2_USERS.migrate(client, { within });
   await assertConsistent(await snapshot());
   if (skipped.some(({ key }) => key === "untouched")) outcomes.add("invalid");
-  for (const { key } of skipped) await client.transaction((txn) => SECOND.in(txn.sub(within)).delete(key));
+  for (const { key } of skipped) await client.transaction((txn) => V2_USERS.in(txn.sub(within)).delete(key));
   const view = await snapshot();
-  const records = await SECOND.in(view).scan({}).toArray();
+  const records = await V2_USERS.in(view).scan({}).toArray();
   assert.deepEqual(
     await storedEntries(view),
     records.flatMap(({ key, value }) => entriesOf(key, value)).sort(),
   );
   for (const [key, count] of visits) {
-    assert.equal((await SECOND.in(view).get(key))?.visits ?? 0, count, "lost update");
+    assert.equal((await V2_USERS.in(view).get(key))?.visits ?? 0, count, "lost update");
   }
-  const finalRun = await SECOND.migrate(client, { within });
+  const finalRun = await V2_USERS.migrate(client, { within });
   assert.deepEqual(finalRun, {
     entries: records.length,
     rewritten: 0,
@@ -156,9 +156,11 @@ async function assertConsistent(view: Reader): Promise<void> {
     const { key, value } of await view.sub("user/", { key: codec.utf8, value: codec.utf8 }).scan({}).toArray()
   ) {
     const stored: User = JSON.parse(value.replace(/^v2:/, ""));
-    const forms = value.startsWith("v2:") || stored.name === "" ? [stored] : [stored, normalize(stored)];
+    const variants = value.startsWith("v2:") || stored.name === "" ? [stored] : [stored, normalize(stored)];
     for (const index of ["byEmail", "byName", "byRole"]) {
-      const allowed = forms.map((form) => entriesOf(key, form).find((entry) => entry.startsWith(index)));
+      const allowed = variants.map((variant) =>
+        entriesOf(key, variant).find((entry) => entry.startsWith(index))
+      );
       const indexEntry = allowed.find((entry) => entry !== undefined && remaining.has(entry));
       assert.ok(allowed.includes(indexEntry), `${key} is missing from ${index}: ${value}`);
       remaining.delete(indexEntry ?? "");

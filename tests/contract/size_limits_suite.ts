@@ -103,10 +103,10 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     "an expiring entry whose index key is too large is not written",
     { needs },
     async (fixture) => {
-      const codes = defineExpiring({ prefix: fixture.prefix, key: codec.utf8, value: codec.utf8 });
+      const expiringCodes = defineExpiring({ prefix: fixture.prefix, key: codec.utf8, value: codec.utf8 });
       const key = "k".repeat(longestTxnKeyBytes(fixture) - fixture.prefix.length);
       await using txn = await fixture.client.begin();
-      assert.throws(() => codes.in(txn).put(key, "1", { ttlMs: 60_000 }), TOO_LARGE);
+      assert.throws(() => expiringCodes.in(txn).put(key, "1", { ttlMs: 60_000 }), TOO_LARGE);
       assert.equal(txn.keyCount, 0);
     },
   );
@@ -118,12 +118,15 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     async (fixture) => {
       const { client, prefix } = fixture;
       const store = createKeyvStore(client, { prefix: `${prefix}keyv/` });
-      const [long, short] = await Promise.allSettled([
+      const [longResult, shortResult] = await Promise.allSettled([
         store.set("k".repeat(7_500), "1"),
         store.set("k", "1"),
       ]);
-      assert.match(long.status === "rejected" ? long.reason.message : "", /^Cannot use key .*"maxKeyBytes"/);
-      assert.equal(short.status, "fulfilled");
+      assert.match(
+        longResult.status === "rejected" ? longResult.reason.message : "",
+        /^Cannot use key .*"maxKeyBytes"/,
+      );
+      assert.equal(shortResult.status, "fulfilled");
       await store.disconnect();
       using kv = await openKv(client, { prefix: prefix.padEnd(6_000, "p") });
       await assert.rejects(kv.set(["k".repeat(1_500)], 1), { message: /^Cannot use key .*"maxKeyBytes"/ });
@@ -136,26 +139,29 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     "a transaction enforces exactly the same key size limit as the store",
     { needs },
     async (fixture) => {
-      const longest = fixture.prefix.padEnd(longestTxnKeyBytes(fixture), "k");
-      const longer = `${longest}k`;
+      const maxLengthKey = fixture.prefix.padEnd(longestTxnKeyBytes(fixture), "k");
+      const oversizedKey = `${maxLengthKey}k`;
       const uncheckedClient = await fixture.connect({ maxKeyBytes: 16_384 });
       for (const options of [{}, { mode: "pessimistic" }, { pipelined: { flushBytes: 1 } }] as const) {
-        await fixture.client.transaction((txn) => txn.put(longest, "1"), options);
-        await assert.rejects(uncheckedClient.transaction((txn) => txn.put(longer, "1"), options), TOO_LARGE);
+        await fixture.client.transaction((txn) => txn.put(maxLengthKey, "1"), options);
+        await assert.rejects(
+          uncheckedClient.transaction((txn) => txn.put(oversizedKey, "1"), options),
+          TOO_LARGE,
+        );
       }
       await using txn = await fixture.client.begin({ mode: "pessimistic" });
-      const rejected = { ...TOO_LARGE, message: new RegExp(`the limit is ${longest.length} .*encod`) };
-      assert.throws(() => txn.put(longer, "1"), rejected);
-      assert.throws(() => txn.insert(longer, "1"), rejected);
-      assert.throws(() => txn.delete(longer), rejected);
-      assert.throws(() => txn.sub(longest).put("k", "1"), rejected);
-      await assert.rejects(txn.lock([longer]), rejected);
-      await assert.rejects(txn.getForUpdate(longer), rejected);
-      await assert.rejects(txn.update(longer, () => "1"), rejected);
+      const rejected = { ...TOO_LARGE, message: new RegExp(`the limit is ${maxLengthKey.length} .*encod`) };
+      assert.throws(() => txn.put(oversizedKey, "1"), rejected);
+      assert.throws(() => txn.insert(oversizedKey, "1"), rejected);
+      assert.throws(() => txn.delete(oversizedKey), rejected);
+      assert.throws(() => txn.sub(maxLengthKey).put("k", "1"), rejected);
+      await assert.rejects(txn.lock([oversizedKey]), rejected);
+      await assert.rejects(txn.getForUpdate(oversizedKey), rejected);
+      await assert.rejects(txn.update(oversizedKey, () => "1"), rejected);
       // Stores do not enforce the key size limit on reads.
-      assert.equal(await txn.get(longer), undefined);
-      txn.assertNotExists(longer);
-      txn.delete(longest);
+      assert.equal(await txn.get(oversizedKey), undefined);
+      txn.assertNotExists(oversizedKey);
+      txn.delete(maxLengthKey);
       await txn.commit();
     },
   );

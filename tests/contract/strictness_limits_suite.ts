@@ -125,7 +125,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
           for (const request of applicable) {
             const body = request.body(key(direct), utf8Encode("v"));
             await direct.send(request, { ...body, context: { ...direct.context, ...context?.(direct) } }, {
-              check: (reply, label) => assert.match(errorMessageOf(reply), text, label),
+              check: (response, label) => assert.match(errorMessageOf(response), text, label),
             });
           }
         },
@@ -141,8 +141,8 @@ export function strictnessLimitsSuite(backend: Backend): void {
         for (const request of requests.filter(({ hasValue }) => hasValue === true)) {
           const body = request.body(direct.key(LEFT_KEY), new Uint8Array(MAX_ENTRY_BYTES));
           await direct.send(request, { ...body, context: direct.context }, {
-            check: (reply, label) => {
-              const { regionError } = reply as { regionError?: RegionError };
+            check: (response, label) => {
+              const { regionError } = response as { regionError?: RegionError };
               const { regionId, entrySize } = regionError?.raftEntryTooLarge ?? assert.fail(label);
               assert.equal(regionId, direct.left.region.id, label);
               assert.ok(entrySize > BigInt(MAX_ENTRY_BYTES), label);
@@ -201,9 +201,13 @@ export function strictnessLimitsSuite(backend: Backend): void {
           const body = { ...request.body(foreignKey, utf8Encode("")), context };
           await direct.send(request, body, {
             address: location.addressOf(location.leader.storeId),
-            check: (reply, label) => {
-              const { regionError, value } = reply as { regionError?: unknown; value: Uint8Array };
-              assert.deepEqual([regionError, errorMessageOf(reply), value.length], [undefined, "", 0], label);
+            check: (response, label) => {
+              const { regionError, value } = response as { regionError?: unknown; value: Uint8Array };
+              assert.deepEqual(
+                [regionError, errorMessageOf(response), value.length],
+                [undefined, "", 0],
+                label,
+              );
             },
           });
         }
@@ -222,10 +226,10 @@ export function strictnessLimitsSuite(backend: Backend): void {
         if (request.name !== "KvBatchGet" && request.name !== "KvBufferBatchGet") continue;
         const body = request.body(key(RIGHT_KEY), utf8Encode(""));
         await direct.send(request, { ...body, context }, {
-          check: (reply, label) => {
-            const { regionError, error } = reply as { regionError?: unknown; error?: unknown };
+          check: (response, label) => {
+            const { regionError, error } = response as { regionError?: unknown; error?: unknown };
             assert.deepEqual([regionError, error], [undefined, undefined], label);
-            assert.match(errorMessageOf(reply), KEY_NOT_IN_REGION, label);
+            assert.match(errorMessageOf(response), KEY_NOT_IN_REGION, label);
           },
         });
       }

@@ -28,9 +28,9 @@ interface Row {
 }
 
 const UNKNOWN_ID = 987_654_321n;
-const FAR_TS = 1n << 62n;
+const FUTURE_TS = 1n << 62n;
 const EMPTY = new Uint8Array();
-const WORKER = utf8Encode("gc_worker");
+const GC_WORKER_ID = utf8Encode("gc_worker");
 
 const pd = PD.method;
 const meta = MetaStorage.method;
@@ -94,7 +94,7 @@ const ROWS: readonly Row[] = [
   {
     description: "an external timestamp in the future",
     method: pd.setExternalTimestamp,
-    request: { timestamp: FAR_TS },
+    request: { timestamp: FUTURE_TS },
     expected: { type: ErrorType.INVALID_VALUE, text: /should not be larger than global ts/ },
   },
   {
@@ -119,13 +119,13 @@ const ROWS: readonly Row[] = [
   {
     description: "a finite TTL for the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
-    request: { serviceId: WORKER, TTL: 10n, safePoint: 1000n },
+    request: { serviceId: GC_WORKER_ID, TTL: 10n, safePoint: 1000n },
     expected: { grpc: GRPC.UNKNOWN, text: /must be infinity/ },
   },
   {
     description: "removing the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
-    request: { serviceId: WORKER, TTL: -1n, safePoint: 1000n },
+    request: { serviceId: GC_WORKER_ID, TTL: -1n, safePoint: 1000n },
     expected: { grpc: GRPC.UNKNOWN, text: /gc_worker/ },
   },
   {
@@ -277,11 +277,11 @@ async function withCalls(
   }
 }
 
-function hasCode(code: number, text: RegExp, what: string): (error: unknown) => boolean {
+function hasCode(code: number, text: RegExp, description: string): (error: unknown) => boolean {
   return (error) => {
-    assert.ok(error instanceof RpcError, `${what}: ${error}`);
-    assert.equal(error.code, code, what);
-    assert.match(error.message, text, what);
+    assert.ok(error instanceof RpcError, `${description}: ${error}`);
+    assert.equal(error.code, code, description);
+    assert.match(error.message, text, description);
     return true;
   };
 }

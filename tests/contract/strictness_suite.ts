@@ -9,7 +9,7 @@ import { APIVersion, type Context } from "../../gen/kvrpcpb_pb.ts";
 import { RegionEpochSchema } from "../../gen/metapb_pb.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
-import { plain } from "../helpers/arbitraries.ts";
+import { toPlainObject } from "../helpers/arbitraries.ts";
 import { type Backend, type Capability, contract } from "./backend.ts";
 import { methodOf, type RegionLocation } from "./direct_calls.ts";
 import { KEY_NOT_IN_REGION, type KeyRequest, REQUESTS } from "./strictness_requests.ts";
@@ -167,12 +167,14 @@ function peerIn({ leader }: RegionLocation): Record<string, unknown> {
 
 /** Returns the response's region error without its message. */
 function errorOf(
-  reply: unknown,
+  response: unknown,
   { expected, hasTsSuffix }: { readonly expected: Record<string, unknown>; readonly hasTsSuffix: boolean },
 ): unknown {
-  const { regionError } = reply as { regionError?: RegionError };
-  if (regionError === undefined) return `no region error: ${JSON.stringify(plain(reply), bigints)}`;
-  const { message: _, ...error } = plain(regionError) as RegionErrorFields;
+  const { regionError } = response as { regionError?: RegionError };
+  if (regionError === undefined) {
+    return `no region error: ${JSON.stringify(toPlainObject(response), bigintReplacer)}`;
+  }
+  const { message: _, ...error } = toPlainObject(regionError) as RegionErrorFields;
   const { notLeader, keyNotInRegion, epochNotMatch } = error;
   if (notLeader?.leader !== undefined) {
     const { id, storeId } = notLeader.leader;
@@ -205,22 +207,24 @@ interface RegionErrorFields {
   readonly epochNotMatch?: { readonly currentRegions: readonly unknown[] };
 }
 
-function bigints(_: string, value: unknown): unknown {
+function bigintReplacer(_: string, value: unknown): unknown {
   return typeof value === "bigint" ? String(value) : value;
 }
 
 async function assertRejected(direct: DirectFixture, row: Row): Promise<void> {
   const { key, mode, left } = direct;
   const address = left.addressOf(row.storeId?.(direct) ?? left.leader.storeId);
-  const expected = plain(row.error(direct)) as Record<string, unknown>;
+  const expected = toPlainObject(row.error(direct)) as Record<string, unknown>;
   for (const request of REQUESTS) {
     if (request.mode !== mode || row.appliesTo?.(request) === false) continue;
     const body = request.body(key(row.key ?? LEFT_KEY), utf8Encode("v"));
     const hasTsSuffix = request.hasTsSuffix === true && direct.context.apiVersion === APIVersion.V2;
-    const check = (reply: unknown, label: string): void => {
+    const check = (response: unknown, label: string): void => {
       const isReportedAsMessage = "keyNotInRegion" in expected && request.readsFirst === true &&
-        KEY_NOT_IN_REGION.test(errorMessageOf(reply));
-      if (!isReportedAsMessage) assert.deepEqual(errorOf(reply, { expected, hasTsSuffix }), expected, label);
+        KEY_NOT_IN_REGION.test(errorMessageOf(response));
+      if (!isReportedAsMessage) {
+        assert.deepEqual(errorOf(response, { expected, hasTsSuffix }), expected, label);
+      }
     };
     await direct.send(request, { ...body, context: row.context(direct) }, { address, check });
   }
@@ -232,9 +236,9 @@ async function assertUntouched({ mode, calls, left, key, context }: DirectFixtur
   const name = mode === "raw" ? "RawGet" : "KvGet";
   // u64::MAX reads the latest version. Any other timestamp ahead of PD's TSO makes a real store panic.
   const request = { key: key(LEFT_KEY), version: 2n ** 64n - 1n, context };
-  const reply = await calls.unary(address, methodOf(name), request as never);
+  const response = await calls.unary(address, methodOf(name), request as never);
   // Not every store sets `not_found` in a KvGet response.
-  const { value, error } = reply as unknown as { value: Uint8Array; error: unknown };
+  const { value, error } = response as unknown as { value: Uint8Array; error: unknown };
   assert.deepEqual([value.length, error === "" ? undefined : error], [0, undefined]);
 }
 
@@ -268,7 +272,8 @@ export function strictnessSuite(backend: Backend): void {
         assert.ok(read !== undefined);
         const body = { ...read.body(direct.key(LEFT_KEY), utf8Encode("")) };
         await direct.send(read, { ...body, context: withEpoch(direct, { confVer: -1n }) }, {
-          check: (reply) => assert.equal((reply as { regionError?: RegionError }).regionError, undefined),
+          check: (response) =>
+            assert.equal((response as { regionError?: RegionError }).regionError, undefined),
         });
       },
     );

@@ -30,7 +30,7 @@ import { txnOptionsSuite } from "./txn_options_suite.ts";
 import { txnPipelinedSuite } from "./txn_pipelined_suite.ts";
 import { txnFeedSuite } from "./txn_feed_suite.ts";
 import { txnGcSuite } from "./txn_gc_suite.ts";
-import { txnGarbageSuite, txnReadsSuite } from "./txn_reads_suite.ts";
+import { txnGcReadsSuite, txnReadsSuite } from "./txn_reads_suite.ts";
 import { txnRangesSuite } from "./txn_ranges_suite.ts";
 import { txnReplicasSuite } from "./txn_replicas_suite.ts";
 import { txnSettingsSuite } from "./txn_settings_suite.ts";
@@ -88,7 +88,7 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnCliSuite,
   txnFeedSuite,
   feedSafetySuite,
-  txnGarbageSuite,
+  txnGcReadsSuite,
   txnGcSuite,
   gcVersionsSuite,
   txnRangesSuite,

@@ -75,7 +75,7 @@ export function txnChangeSuite(backend: Backend): void {
         const jobs = txn.sub(prefix, JOBS);
         for (let id = 1n; id <= 6n; id++) jobs.put(id, `job ${id}`);
       });
-      const take = async (txn: Transaction, limit: number, reverse = false): Promise<bigint[]> => {
+      const dequeue = async (txn: Transaction, limit: number, reverse = false): Promise<bigint[]> => {
         const entries = await txn.sub(prefix, JOBS).scanForUpdate({}, { limit, reverse, skipLocked: true });
         assert.deepEqual(entries.map(({ value }) => value), entries.map(({ key }) => `job ${key}`));
         return entries.map(({ key }) => key);
@@ -86,10 +86,10 @@ export function txnChangeSuite(backend: Backend): void {
         await client.begin({ mode }),
         await client.begin({ mode }),
       ];
-      assert.deepEqual(await take(a, 1), [1n]);
-      assert.deepEqual(await take(b, 2), [2n, 3n]);
-      assert.deepEqual(await take(c, 1, true), [6n]);
-      assert.deepEqual(await take(c, 9), [4n, 5n, 6n]);
+      assert.deepEqual(await dequeue(a, 1), [1n]);
+      assert.deepEqual(await dequeue(b, 2), [2n, 3n]);
+      assert.deepEqual(await dequeue(c, 1, true), [6n]);
+      assert.deepEqual(await dequeue(c, 9), [4n, 5n, 6n]);
       const jobs = c.sub(prefix, JOBS);
       assert.equal(await jobs.getForUpdate(1n, { skipLocked: true }), undefined);
       assert.equal(await jobs.hasForUpdate(2n, { skipLocked: true }), false);
@@ -100,7 +100,7 @@ export function txnChangeSuite(backend: Backend): void {
       a.sub(prefix, JOBS).delete(1n);
       await a.commit();
       await b.rollback();
-      assert.deepEqual(await take(c, 1), [2n]);
+      assert.deepEqual(await dequeue(c, 1), [2n]);
       await c.rollback();
     },
   );
@@ -129,8 +129,8 @@ export function txnChangeSuite(backend: Backend): void {
         await using txn = await client.begin({ mode: "pessimistic" });
         await txn.scanForUpdate({}, {} as never);
       }, TypeError);
-      await using optimistic = await client.begin();
-      await rejectsKind(optimistic.getForUpdate("a", { skipLocked: true }), "misuse");
+      await using optimisticTxn = await client.begin();
+      await rejectsKind(optimisticTxn.getForUpdate("a", { skipLocked: true }), "misuse");
     },
   );
 }

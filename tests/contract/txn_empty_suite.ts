@@ -43,14 +43,14 @@ async function readAll(reader: Reader): Promise<Record<string, unknown>> {
   };
 }
 
-const ALL = [["empty", ""], ["full", "f"]];
+const ALL_ENTRIES = [["empty", ""], ["full", "f"]];
 const EXPECTED = {
   get: ["", "f", undefined],
   has: [true, true, false],
-  batchGet: ALL,
-  scan: ALL,
+  batchGet: ALL_ENTRIES,
+  scan: ALL_ENTRIES,
   scanKeys: ["empty", "full"],
-  typed: ["", ALL, ALL.map(([key, value]) => ({ key, value }))],
+  typed: ["", ALL_ENTRIES, ALL_ENTRIES.map(([key, value]) => ({ key, value }))],
 };
 
 export function txnEmptySuite(backend: Backend): void {
@@ -65,10 +65,11 @@ export function txnEmptySuite(backend: Backend): void {
       const snapshot = await snapshotNow(fixture);
       assert.deepEqual(await readAll(snapshot), EXPECTED);
       assert.deepEqual(await readAll(snapshot), EXPECTED, "the cached result differs");
-      const stale = (await client.snapshot({ ts: snapshot.ts, replicaRead: "mixed", cacheBytes: 0 })).sub(
-        prefix,
-      );
-      assert.deepEqual(await readAll(stale), EXPECTED);
+      const replicaSnapshot =
+        (await client.snapshot({ ts: snapshot.ts, replicaRead: "mixed", cacheBytes: 0 })).sub(
+          prefix,
+        );
+      assert.deepEqual(await readAll(replicaSnapshot), EXPECTED);
       const latest = (await client.snapshot({ ts: "latest" })).sub(prefix);
       assert.deepEqual([text(await latest.get("empty")), await latest.has("empty")], ["", true]);
     },
@@ -104,7 +105,10 @@ export function txnEmptySuite(backend: Backend): void {
           assert.equal(await txn.hasForUpdate("empty"), true);
           assert.equal(text(await txn.getForUpdate("empty")), "");
           const subset = await txn.batchGetForUpdate(["full", "empty", "gone"], { onlyIfExists: true });
-          assert.deepEqual(Array.from(subset, ([key, value]) => [text(key), text(value)]), ALL.toReversed());
+          assert.deepEqual(
+            Array.from(subset, ([key, value]) => [text(key), text(value)]),
+            ALL_ENTRIES.toReversed(),
+          );
         }, { mode });
         const insert = client.transaction((txn) => txn.sub(prefix).insert("empty", "x"), { mode });
         await rejectsKind(insert, "key-exists");

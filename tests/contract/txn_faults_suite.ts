@@ -46,10 +46,10 @@ const READERS: Readonly<Record<string, (fixture: Fixture) => Promise<Record<stri
 };
 
 export function txnFaultsSuite(backend: Backend): void {
-  for (const [how, read] of Object.entries(READERS)) {
+  for (const [variant, read] of Object.entries(READERS)) {
     contract(
       backend,
-      `[TXN-163] [TXN-165] ${how} sees all or none of a crashed client's transaction`,
+      `[TXN-163] [TXN-165] ${variant} sees all or none of a crashed client's transaction`,
       { needs: ["split"] },
       async (fixture) => {
         await splitAt(fixture, "m", "y");
@@ -103,12 +103,12 @@ export function txnFaultsSuite(backend: Backend): void {
     {},
     async (fixture) => {
       await write(fixture, OLD);
-      const earlier = await fixture.client.pd.timestamp();
+      const earlierTs = await fixture.client.pd.timestamp();
       await crash(fixture, { before: { KvCommit: 0 }, ttlMs: 1_500 }, rewrite(fixture, "2pc"));
       await write(fixture, { a: "later" });
-      const expiry = earlier + (1_500n << 18n);
+      const expiryTs = earlierTs + (1_500n << 18n);
       assert.ok(
-        await fixture.client.pd.timestamp() >> 18n >= expiry >> 18n,
+        await fixture.client.pd.timestamp() >> 18n >= expiryTs >> 18n,
         "the lock was removed before it expired",
       );
       assert.deepEqual(await scanAll(fixture), { ...OLD, a: "later" });
@@ -144,13 +144,13 @@ export function txnFaultsSuite(backend: Backend): void {
       let round = 0;
       for (const mode of ["optimistic", "pessimistic"] as const) {
         for (const commit of ["1pc", "async", "2pc"] as const) {
-          const at = (i: number): string => `${prefix}${names[i]}`;
+          const keyAt = (i: number): string => `${prefix}${names[i]}`;
           round++;
           let changes = 0;
           const change = async (): Promise<void> => {
             // Use a new split key each time.
-            await control.split(at(round * 6 - 2 + changes));
-            await control.transferLeader(at(changes * 20));
+            await control.split(keyAt(round * 6 - 2 + changes));
+            await control.transferLeader(keyAt(changes * 20));
           };
           const interceptedMethods = new Set<string>();
           const client = await fixture.connect({
@@ -202,8 +202,8 @@ export function txnFaultsSuite(backend: Backend): void {
       const { path, commitTs } = await txn.commit();
       assert.equal(path, "2pc");
       assert.ok(splits > 1, "the prewrite was not retried");
-      const at = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
-      assert.deepEqual(entriesOf(await at.scan({}).toArray()), { a: "1", z: "1" });
+      const keyAt = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
+      assert.deepEqual(entriesOf(await keyAt.scan({}).toArray()), { a: "1", z: "1" });
       await untilUnlocked(fixture);
     },
   );
@@ -267,10 +267,10 @@ export function txnFaultsSuite(backend: Backend): void {
     );
   }
 
-  for (const how of ["cut", "cut-executed", "epoch-not-match"] as const satisfies readonly FaultName[]) {
+  for (const variant of ["cut", "cut-executed", "epoch-not-match"] as const satisfies readonly FaultName[]) {
     contract(
       backend,
-      `[TXN-077] [T-02] [TXN-079] a prewrite or commit is retried successfully after the "${how}" fault`,
+      `[TXN-077] [T-02] [TXN-079] a prewrite or commit is retried successfully after the "${variant}" fault`,
       { needs: ["faults", "split"] },
       async (fixture) => {
         await splitAt(fixture, "m", "y");
@@ -284,7 +284,7 @@ export function txnFaultsSuite(backend: Backend): void {
           ) {
             await write(fixture, OLD);
             await untilUnlocked(fixture);
-            control.fail(method, how, { times: 1, skip });
+            control.fail(method, variant, { times: 1, skip });
             await rewrite(fixture, commit)(client);
             assert.deepEqual(await scanAll(fixture), NEW, `${commit}, ${method}`);
             await untilUnlocked(fixture);
@@ -306,9 +306,9 @@ export function txnFaultsSuite(backend: Backend): void {
         await write(fixture, OLD);
         await untilUnlocked(fixture);
         const client = await fixture.connect({ interceptors: [withLockTtl(1)] });
-        for (const how of ["drop-request", "drop-reply"] as const) {
+        for (const variant of ["drop-request", "drop-reply"] as const) {
           const { control } = fixture;
-          control.fail(method, how, { times: 1, skip });
+          control.fail(method, variant, { times: 1, skip });
           const before = control.calls(method);
           const stop = new AbortController();
           const reason = new Error("the caller went away");
@@ -316,7 +316,7 @@ export function txnFaultsSuite(backend: Backend): void {
           for (const [key, value] of Object.entries(NEW)) txn.sub(fixture.prefix).put(key, value);
           const commitPromise = rejectsKind(txn.commit({ signal: stop.signal }), "undetermined");
           await until(() => control.calls(method) > before + skip, "the request arrives");
-          if (how === "drop-reply") {
+          if (variant === "drop-reply") {
             const locks = { "1pc": 0, "async": 3, "2pc": 2 }[commit];
             await until(async () => (await lockedKeys(fixture)).length === locks, "the request is executed");
           }
@@ -329,7 +329,7 @@ export function txnFaultsSuite(backend: Backend): void {
           assert.equal(error.retry, "never");
           assert.equal(txn.state, "undetermined");
           const outcome = await error.resolve({ timeoutMs: 20_000 });
-          const isApplied = how === "drop-reply";
+          const isApplied = variant === "drop-reply";
           assert.equal(outcome.state, isApplied ? "committed" : "rolled-back");
           assert.deepEqual(await scanAll(fixture), isApplied ? NEW : OLD);
           if (outcome.state === "committed") assert.ok(outcome.commitTs > txn.startTs);

@@ -69,11 +69,11 @@ export async function write(
 
 /** Returns the locked keys under the test's prefix, sorted and with the prefix stripped. */
 export async function lockedKeys({ client, prefix }: Pick<Fixture, "client" | "prefix">): Promise<string[]> {
-  const replies = await client.plan(Rpc.kvScanLock, { maxVersion: MAX_TS, limit: 10_000 })
+  const responses = await client.plan(Rpc.kvScanLock, { maxVersion: MAX_TS, limit: 10_000 })
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end }))
     .retryRegionErrors()
     .run();
-  return replies.flatMap(({ locks }) => locks.map(({ key }) => key)).sort(compareBytes)
+  return responses.flatMap(({ locks }) => locks.map(({ key }) => key)).sort(compareBytes)
     .map((key) => TEXT.decode(key).slice(prefix.length));
 }
 
@@ -123,40 +123,40 @@ export interface CrashingClient {
  * being sent. Its locks have a short TTL, so tests need not wait for them.
  */
 export async function crashingClient(fixture: Fixture, options: CrashOptions): Promise<CrashingClient> {
-  const allowances = new Map(Object.entries(options.before));
+  const quotas = new Map(Object.entries(options.before));
   let hasCrashed = false;
   let onCrash = (): void => {};
   const inFlight = new Set<Promise<unknown>>();
   const crashPromise = new Promise<void>((resolve) => onCrash = resolve).then(async () => {
     await Promise.all(inFlight);
   });
-  const take = ({ method }: InterceptedCall): boolean => {
-    const remaining = allowances.get(method) ?? 0;
-    if (remaining > 0) allowances.set(method, remaining - 1);
+  const consumeQuota = ({ method }: InterceptedCall): boolean => {
+    const remaining = quotas.get(method) ?? 0;
+    if (remaining > 0) quotas.set(method, remaining - 1);
     return remaining > 0;
   };
-  const refund = ({ method }: InterceptedCall, reply: unknown): void => {
-    const { regionError } = reply as { readonly regionError?: unknown };
-    const remaining = allowances.get(method);
-    if (remaining !== undefined && regionError !== undefined) allowances.set(method, remaining + 1);
+  const refundQuota = ({ method }: InterceptedCall, rpcResponse: unknown): void => {
+    const { regionError } = rpcResponse as { readonly regionError?: unknown };
+    const remaining = quotas.get(method);
+    if (remaining !== undefined && regionError !== undefined) quotas.set(method, remaining + 1);
   };
   const client = await fixture.connect({
     ...options.client,
     // Speed up timers after the crash, so that close() reaches its drain timeout quickly.
-    environment: fasterEnvironment(fixture.cluster.options.environment, 50, () => hasCrashed),
+    environment: acceleratedEnvironment(fixture.cluster.options.environment, 50, () => hasCrashed),
     interceptors: [async (call, next) => {
       // A request that hits a region error does not count against the limit, so wait for in-flight responses
       // before crashing. An admitted request is registered synchronously, or a concurrent one could trigger
       // the crash first.
-      while (!hasCrashed && allowances.has(call.method) && !take(call)) {
+      while (!hasCrashed && quotas.has(call.method) && !consumeQuota(call)) {
         if (inFlight.size > 0) await Promise.all(inFlight);
         else hasCrashed = true;
       }
       if (hasCrashed) onCrash();
       if (hasCrashed) return await new Promise<never>(() => {});
       const response = next(withTtl(call, options.ttlMs ?? 1));
-      const completion = response.then((reply) => refund(call, reply), () => {}).finally(() =>
-        inFlight.delete(completion)
+      const completion = response.then((rpcResponse) => refundQuota(call, rpcResponse), () => {}).finally(
+        () => inFlight.delete(completion),
       );
       inFlight.add(completion);
       return await response;
@@ -180,11 +180,11 @@ export async function crash(
   await client.close();
 }
 
-/** Returns an environment whose timers run `factor` times faster while `isFaster()` is true. */
-export function fasterEnvironment(
+/** Returns an environment whose timers run `factor` times faster while `isAccelerated()` is true. */
+export function acceleratedEnvironment(
   base: Environment = systemEnvironment,
   factor: number,
-  isFaster: () => boolean = () => true,
+  isAccelerated: () => boolean = () => true,
 ): Environment {
   const { clock, random } = base;
   return {
@@ -192,7 +192,7 @@ export function fasterEnvironment(
     clock: {
       now: () => clock.now(),
       wallNow: () => clock.wallNow(),
-      timer: (ms, callback, options) => clock.timer(isFaster() ? ms / factor : ms, callback, options),
+      timer: (ms, callback, options) => clock.timer(isAccelerated() ? ms / factor : ms, callback, options),
     },
   };
 }
@@ -218,7 +218,7 @@ export async function advanceSafePoint(
     const header = { clusterId: calls.clusterId };
     const scoped = {
       header,
-      keyspaceScope: { keyspace: { case: "keyspaceId", value: NO_KEYSPACE } },
+      keyspaceScope: { keyspace: { case: "keyspaceId", value: NULL_KEYSPACE_ID } },
       target: ts,
     } as const;
     const { advanceTxnSafePoint, advanceGCSafePoint, updateGCSafePoint } = PD.method;
@@ -235,7 +235,7 @@ export async function advanceSafePoint(
 }
 
 /** PD's null keyspace ID, which selects the GC state shared by all keyspaces. */
-const NO_KEYSPACE = 0xffff_ffff;
+const NULL_KEYSPACE_ID = 0xffff_ffff;
 
 /** Connects a client that records the methods of its store requests. */
 export async function recordingClient(

@@ -76,14 +76,14 @@ export function txnGcSuite(backend: Backend): void {
     async ({ client }) => {
       const ts = await client.pd.timestamp();
       const first = await client.acquireGcBarrier();
-      const others = await Promise.all(Array.from({ length: 200 }, () => client.acquireGcBarrier()));
-      const oldest = await client.acquireGcBarrier({ ts });
+      const otherHolds = await Promise.all(Array.from({ length: 200 }, () => client.acquireGcBarrier()));
+      const oldestHold = await client.acquireGcBarrier({ ts });
       const barrierTimestamps = async (): Promise<bigint[]> =>
         (await client.pd.safePoints.state()).barriers.map(({ ts }) => ts);
       assert.deepEqual(await barrierTimestamps(), [ts]);
-      await oldest.release();
+      await oldestHold.release();
       assert.deepEqual(await barrierTimestamps(), [first.ts]);
-      await Promise.all([first, ...others].map((handle) => handle.release()));
+      await Promise.all([first, ...otherHolds].map((handle) => handle.release()));
       assert.deepEqual(await barrierTimestamps(), []);
     },
   );

@@ -6,9 +6,9 @@ import { DeadlockError, KeyExistsError, LockWaitTimeoutError, type Transaction }
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
 import {
+  acceleratedEnvironment,
   crash,
   entriesOf,
-  fasterEnvironment,
   lockedKeys,
   namesOf,
   resolveAllLocks,
@@ -155,8 +155,8 @@ export function txnLocksSuite(backend: Backend): void {
       await txn.rollback();
       assert.deepEqual(await lockedKeys(fixture), []);
       {
-        await using scoped = await fixture.client.begin({ mode: "pessimistic" });
-        await scoped.sub(fixture.prefix).lock(["a", "z"]);
+        await using scopedTxn = await fixture.client.begin({ mode: "pessimistic" });
+        await scopedTxn.sub(fixture.prefix).lock(["a", "z"]);
       }
       assert.deepEqual(await lockedKeys(fixture), []);
       const reason = new Error("no");
@@ -421,7 +421,7 @@ export function txnLocksSuite(backend: Backend): void {
     let heartbeats = 0;
     const client = await fixture.connect({
       // Speed up the client's timers, so that heartbeats arrive before the 600 ms TTL expires.
-      environment: fasterEnvironment(fixture.cluster.options.environment, 40),
+      environment: acceleratedEnvironment(fixture.cluster.options.environment, 40),
       interceptors: [(call, next) => {
         if (call.method === "KvTxnHeartBeat") heartbeats++;
         if (call.method !== "KvPessimisticLock") return next(call);
@@ -432,8 +432,8 @@ export function txnLocksSuite(backend: Backend): void {
     await view.lock(["a", "b"]);
     const other = await lockingTxn(fixture);
     await until(() => heartbeats >= 3, "heartbeats are sent", 5_000);
-    const expiry = txn.startTs + (700n << 18n);
-    await until(async () => await client.pd.timestamp() > expiry, "the locks' initial TTL has expired");
+    const expiryTs = txn.startTs + (700n << 18n);
+    await until(async () => await client.pd.timestamp() > expiryTs, "the locks' initial TTL has expired");
     await rejectsKind(other.view.lock(["b"], { waitMs: 0 }), "lock-wait-timeout");
     view.put("b", "1");
     await txn.commit();

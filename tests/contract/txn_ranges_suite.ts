@@ -131,9 +131,9 @@ function flashbackTests(backend: Backend): void {
       const crashingClient = await fixture.connect({
         interceptors: [async (call, next) => {
           if (isOpen) throw new Error("crashed");
-          const reply = await next(call);
+          const response = await next(call);
           isOpen = call.method === "KvFlashbackToVersion";
-          return reply;
+          return response;
         }],
       });
       await assert.rejects(crashingClient.ranges.cancelFlashback({ prefix }, { concurrency: 1 }), /crashed/);
@@ -150,10 +150,13 @@ function flashbackTests(backend: Backend): void {
   }, async (fixture) => {
     const { client, prefix } = fixture;
     const to = await writeTwoVersions(fixture);
-    const old = await interruptFlashback(fixture, to);
+    const staleCursor = await interruptFlashback(fixture, to);
     await client.ranges.cancelFlashback({ prefix });
     const cursor = await interruptFlashback(fixture, to);
-    await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor: old }), UnfinishedFlashbackError);
+    await assert.rejects(
+      client.ranges.flashback({ prefix }, { to, cursor: staleCursor }),
+      UnfinishedFlashbackError,
+    );
     // The second call is a no-op, because every region is already restored.
     for (let i = 0; i < 2; i++) await client.ranges.flashback({ prefix }, { to, cursor });
     assert.deepEqual(await scanAll(fixture), OLD);
@@ -270,15 +273,15 @@ function failoverTests(backend: Backend): void {
 
   contract(backend, "failover: gc() resolves locks while a store is killed", options, async (fixture) => {
     await writeTwoVersions(fixture);
-    const old = await fixture.client.begin({ mode: "pessimistic" });
-    await old.sub(fixture.prefix).lock(["a1", "m1"]);
+    const staleCursor = await fixture.client.begin({ mode: "pessimistic" });
+    await staleCursor.sub(fixture.prefix).lock(["a1", "m1"]);
     await withStoreKilledAt(fixture, "KvScanLock", async (client) => {
       const targetTs = await client.pd.timestamp();
       assert.equal((await client.gc(targetTs, { waitMs: 0 })).safePoint, targetTs);
       assert.deepEqual(await lockedKeys({ ...fixture, client }), []);
       assert.deepEqual(await scanAll({ ...fixture, client }), NEW);
     });
-    await old.rollback();
+    await staleCursor.rollback();
   });
 
   contract(

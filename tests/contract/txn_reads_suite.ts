@@ -245,19 +245,19 @@ export function txnReadsSuite(backend: Backend): void {
 }
 
 /** Must run after the suites that read old snapshots, because it advances the safe point. */
-export function txnGarbageSuite(backend: Backend): void {
+export function txnGcReadsSuite(backend: Backend): void {
   contract(
     backend,
     "[TXN-012] [T-55] reads before the safe point fail with snapshot-too-old",
     { needs: ["gc"] },
     async (fixture) => {
       await write(fixture, { a: "1" });
-      const old = (await fixture.client.snapshot()).ts;
+      const oldTs = (await fixture.client.snapshot()).ts;
       await write(fixture, { a: "2" });
       const safePoint = await fixture.client.pd.timestamp();
       await advanceSafePoint(fixture, safePoint);
       const client = await fixture.connect();
-      const snapshot = (await client.snapshot({ ts: old })).sub(fixture.prefix);
+      const snapshot = (await client.snapshot({ ts: oldTs })).sub(fixture.prefix);
       for (
         const read of [
           () => snapshot.get("a"),
@@ -267,10 +267,10 @@ export function txnGarbageSuite(backend: Backend): void {
       ) {
         const error = await rejectsKind(read(), "snapshot-too-old");
         assert.ok(error instanceof SnapshotTooOldError);
-        assert.equal(error.ts, old);
+        assert.equal(error.ts, oldTs);
         assert.equal(error.safePoint, safePoint);
       }
-      await rejectsKind(client.acquireGcBarrier({ ts: old }), "snapshot-too-old");
+      await rejectsKind(client.acquireGcBarrier({ ts: oldTs }), "snapshot-too-old");
       assert.equal(text(await (await snapshotNow({ ...fixture, client })).get("a")), "2");
     },
   );

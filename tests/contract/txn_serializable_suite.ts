@@ -20,45 +20,45 @@ const RANGE = { start: "a", end: "h" };
 interface Dependency {
   readonly read: (txn: Transaction) => Promise<unknown>;
   readonly conflicts: readonly string[];
-  readonly passes: readonly string[];
+  readonly nonConflicts: readonly string[];
   readonly needs?: readonly Capability[];
 }
 
 const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
-  "get()": { read: (txn) => txn.get("b"), conflicts: ["+b", "-b"], passes: ["+c"] },
+  "get()": { read: (txn) => txn.get("b"), conflicts: ["+b", "-b"], nonConflicts: ["+c"] },
   "get() of an absent key": {
     read: (txn) => txn.get("c"),
     conflicts: ["+c"],
-    passes: ["-c"],
+    nonConflicts: ["-c"],
     needs: ["missing-keys"],
   },
-  "has()": { read: (txn) => txn.has("b"), conflicts: ["-b"], passes: ["+b"] },
-  "batchGet()": { read: (txn) => txn.batchGet(["b", "e"]), conflicts: ["+b", "+e"], passes: ["+d"] },
+  "has()": { read: (txn) => txn.has("b"), conflicts: ["-b"], nonConflicts: ["+b"] },
+  "batchGet()": { read: (txn) => txn.batchGet(["b", "e"]), conflicts: ["+b", "+e"], nonConflicts: ["+d"] },
   "a scan": {
     read: (txn) => txn.scan(RANGE, { batchSize: 2 }).toArray(),
     conflicts: ["+a", "+d", "-f", "+g"],
-    passes: ["+h"],
+    nonConflicts: ["+h"],
   },
   "an empty scan": {
     read: (txn) => txn.scan({ start: "bb", end: "d" }).toArray(),
     conflicts: ["+c"],
-    passes: ["+d"],
+    nonConflicts: ["+d"],
   },
   "a limited scan": {
     read: (txn) => txn.scan(RANGE, { limit: 2 }).toArray(),
     conflicts: ["+c", "+d"],
-    passes: ["+e"],
+    nonConflicts: ["+e"],
   },
   "a reverse scan": {
     read: (txn) => txn.scan(RANGE, { limit: 2, reverse: true }).toArray(),
     conflicts: ["+g", "-d"],
-    passes: ["+c"],
+    nonConflicts: ["+c"],
     needs: ["reverse-snapshots"],
   },
   "a key-only scan": {
     read: (txn) => txn.scanKeys(RANGE).toArray(),
     conflicts: ["+c", "-b"],
-    passes: ["+b"],
+    nonConflicts: ["+b"],
   },
   "count() over a buffered write": {
     read: (txn) => {
@@ -66,7 +66,7 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
       return txn.count(RANGE);
     },
     conflicts: ["+a"],
-    passes: ["+b", "+h"],
+    nonConflicts: ["+b", "+h"],
     needs: ["txn-checksum"],
   },
   "an abandoned scan": {
@@ -74,23 +74,23 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
       for await (const _ of txn.scan(RANGE, { batchSize: 1 })) break;
     },
     conflicts: ["+a", "+b"],
-    passes: ["+c"],
+    nonConflicts: ["+c"],
   },
   "a page with a cursor": {
     read: (txn) => txn.scan(RANGE, { limit: 2, after: "b" }).toPage(),
     conflicts: ["+g"],
-    passes: ["+b"],
+    nonConflicts: ["+b"],
   },
   "scanForUpdate()": {
     read: (txn) => txn.scanForUpdate(RANGE, { limit: 10 }),
     conflicts: ["+c"],
-    passes: ["+h"],
+    nonConflicts: ["+h"],
     needs: ["missing-keys"],
   },
   "getForUpdate() that leaves an absent key unlocked": {
     read: (txn) => txn.getForUpdate("c", { onlyIfExists: true }),
     conflicts: ["+c"],
-    passes: ["+b"],
+    nonConflicts: ["+b"],
     needs: ["missing-keys"],
   },
   "a read whose write is rolled back": {
@@ -100,7 +100,7 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
       txn.rollbackTo(savepoint);
     },
     conflicts: ["+b"],
-    passes: [],
+    nonConflicts: [],
   },
   "a read in a failed statement": {
     read: (txn) =>
@@ -111,7 +111,7 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
         RangeError,
       ),
     conflicts: ["+b"],
-    passes: ["+d"],
+    nonConflicts: ["+d"],
   },
   "a read whose returned buffers the caller mutates": {
     read: async (txn) => {
@@ -119,7 +119,7 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
       for await (const { key, value } of txn.scan(RANGE)) for (const bytes of [key, value]) bytes.fill(0);
     },
     conflicts: [],
-    passes: ["+h"],
+    nonConflicts: ["+h"],
   },
   "an unvalidated read": {
     read: async (txn) => {
@@ -128,12 +128,12 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
       await txn.get("f");
     },
     conflicts: ["+f"],
-    passes: ["+b", "+c"],
+    nonConflicts: ["+b", "+c"],
   },
 };
 
 export function txnSerializableSuite(backend: Backend): void {
-  for (const [name, { read, conflicts, passes, needs = [] }] of Object.entries(DEPENDENCIES)) {
+  for (const [name, { read, conflicts, nonConflicts, needs = [] }] of Object.entries(DEPENDENCIES)) {
     contract(
       backend,
       `serializable: ${name} conflicts only with changes to its result`,
@@ -141,7 +141,7 @@ export function txnSerializableSuite(backend: Backend): void {
       async (fixture) => {
         await splitAt(fixture, "d");
         for (const mode of MODES) {
-          for (const change of [...conflicts, ...passes]) {
+          for (const change of [...conflicts, ...nonConflicts]) {
             await fixture.client.transaction((txn) => {
               const view = txn.sub(fixture.prefix);
               for (const key of [..."acegh", "aa"]) view.delete(key);

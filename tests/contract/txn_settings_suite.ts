@@ -49,12 +49,12 @@ export function txnSettingsSuite(backend: Backend): void {
     {},
     async (fixture) => {
       const keyBytes = fixture.prefix.length + 4;
-      const large = { asyncCommitMaxKeys: 300, asyncCommitMaxKeyBytes: 300 * keyBytes };
+      const raisedLimits = { asyncCommitMaxKeys: 300, asyncCommitMaxKeyBytes: 300 * keyBytes };
       const rows = [
         [{}, "2pc"],
-        [large, "async"],
-        [{ ...large, asyncCommitMaxKeys: 299 }, "2pc"],
-        [{ ...large, asyncCommitMaxKeyBytes: 300 * keyBytes - 1 }, "2pc"],
+        [raisedLimits, "async"],
+        [{ ...raisedLimits, asyncCommitMaxKeys: 299 }, "2pc"],
+        [{ ...raisedLimits, asyncCommitMaxKeyBytes: 300 * keyBytes - 1 }, "2pc"],
       ] as const;
       for (const [index, [options, path]] of rows.entries()) {
         const client = await fixture.connect({ ...options, asyncCommitWindowMs: 60_000 });
@@ -73,7 +73,7 @@ export function txnSettingsSuite(backend: Backend): void {
       for (const [asyncCommitWindowMs, path] of [[60_000, "1pc"], [1, "2pc"]] as const) {
         // Before the prewrite arrives, another client reads the key at least 50 ms later, which advances
         // max_ts.
-        const readLater: Interceptor = async (call, next) => {
+        const advanceMaxTs: Interceptor = async (call, next) => {
           if (call.method !== "KvPrewrite") return await next(call);
           const nowMs = async (): Promise<number> => physicalMsOf(await fixture.client.pd.timestamp());
           const sentAtMs = await nowMs();
@@ -81,7 +81,7 @@ export function txnSettingsSuite(backend: Backend): void {
           await (await snapshotNow(fixture)).get("k");
           return await next(call);
         };
-        const client = await fixture.connect({ asyncCommitWindowMs, interceptors: [readLater] });
+        const client = await fixture.connect({ asyncCommitWindowMs, interceptors: [advanceMaxTs] });
         assert.equal((await commit({ ...fixture, client }, { k: path })).path, path);
         assert.deepEqual(await scanAll(fixture), { k: path });
       }
@@ -187,9 +187,9 @@ async function recordingClient(
   const client = await fixture.connect({
     ...options,
     interceptors: [async (call, next) => {
-      const reply = await next(call);
-      if ((reply as { regionError?: unknown }).regionError === undefined) calls.push(call);
-      return reply;
+      const response = await next(call);
+      if ((response as { regionError?: unknown }).regionError === undefined) calls.push(call);
+      return response;
     }],
   });
   const requestsOf = <T>(method: string): T[] =>

@@ -67,12 +67,12 @@ export function txnSuite(backend: Backend): void {
       assert.equal(text(await snapshot.get("a")), "1");
       assert.deepEqual(await snapshot.get("b"), new Uint8Array([0, 255, 1]));
       assert.equal(await snapshot.has("b"), true);
-      await fixture.client.transaction((again) => again.sub(fixture.prefix).delete("a"));
+      await fixture.client.transaction((nextTxn) => nextTxn.sub(fixture.prefix).delete("a"));
       assert.equal((await (await snapshotNow(fixture)).batchGet(["a", "absent"])).size, 0);
       await rejectsKind(view.get("a"), "misuse");
       assert.throws(() => view.put("a", "2"), hasKind("misuse"));
-      await using empty = await fixture.client.begin();
-      assert.throws(() => empty.put("a", ""), RangeError);
+      await using emptyTxn = await fixture.client.begin();
+      assert.throws(() => emptyTxn.put("a", ""), RangeError);
     },
   );
 
@@ -179,20 +179,20 @@ export function txnSuite(backend: Backend): void {
 
   contract(backend, "[TXN-140] a snapshot is unaffected by later commits", {}, async (fixture) => {
     await write(fixture, { a: "1", b: "1" });
-    const old = await snapshotNow(fixture);
+    const oldSnapshot = await snapshotNow(fixture);
     await using reader = await fixture.client.begin();
     await write(fixture, { a: "2", c: "2" });
     await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("b"));
     const original = { a: "1", b: "1" };
-    assert.deepEqual(entriesOf(await old.scan({}).toArray()), original);
-    assert.deepEqual(entriesOf(await old.batchGet(["a", "b", "c"])), original);
-    assert.equal(text(await old.get("a")), "1");
+    assert.deepEqual(entriesOf(await oldSnapshot.scan({}).toArray()), original);
+    assert.deepEqual(entriesOf(await oldSnapshot.batchGet(["a", "b", "c"])), original);
+    assert.equal(text(await oldSnapshot.get("a")), "1");
     assert.deepEqual(entriesOf(await reader.sub(fixture.prefix).scan({}).toArray()), original);
-    const again = (await fixture.client.snapshot({ ts: old.ts })).sub(fixture.prefix);
-    assert.deepEqual(entriesOf(await again.scan({}, { batchSize: 1 }).toArray()), original);
-    const later = await snapshotNow(fixture);
-    assert.deepEqual(entriesOf(await later.at(reader.startTs).scan({}).toArray()), original);
-    assert.deepEqual(entriesOf(await later.scan({}).toArray()), { a: "2", c: "2" });
+    const nextTxn = (await fixture.client.snapshot({ ts: oldSnapshot.ts })).sub(fixture.prefix);
+    assert.deepEqual(entriesOf(await nextTxn.scan({}, { batchSize: 1 }).toArray()), original);
+    const laterSnapshot = await snapshotNow(fixture);
+    assert.deepEqual(entriesOf(await laterSnapshot.at(reader.startTs).scan({}).toArray()), original);
+    assert.deepEqual(entriesOf(await laterSnapshot.scan({}).toArray()), { a: "2", c: "2" });
     const latest = (await fixture.client.snapshot({ ts: "latest" })).sub(fixture.prefix);
     assert.equal(text(await latest.get("a")), "2");
     await write(fixture, { a: "3" });
@@ -205,10 +205,10 @@ export function txnSuite(backend: Backend): void {
     { needs: ["reverse-snapshots"] },
     async (fixture) => {
       await write(fixture, { a: "1", b: "1", c: "1" });
-      const old = await snapshotNow(fixture);
+      const oldSnapshot = await snapshotNow(fixture);
       await write(fixture, { b: "2", d: "2" });
       await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("c"));
-      const reversedEntries = await old.scan({}, { reverse: true }).toArray();
+      const reversedEntries = await oldSnapshot.scan({}, { reverse: true }).toArray();
       assert.deepEqual(reversedEntries.map(({ key, value }) => [text(key), text(value)]), [
         ["c", "1"],
         ["b", "1"],
@@ -428,8 +428,8 @@ export function txnSuite(backend: Backend): void {
       await rolledBackTxn.rollback();
       await rejectsKind(rolledBackTxn.commit(), "misuse");
       {
-        await using scoped = await fixture.client.begin();
-        scoped.sub(fixture.prefix).put("a", "3");
+        await using scopedTxn = await fixture.client.begin();
+        scopedTxn.sub(fixture.prefix).put("a", "3");
       }
       const reason = new Error("no");
       const failedTxn = fixture.client.transaction((txn) => {
@@ -459,8 +459,8 @@ export function txnSuite(backend: Backend): void {
       assert.deepEqual(results.map(({ key }) => text(key)), names);
       assert.ok(results.every(({ key, value: stored }) => text(stored) === `${text(key)}${value}`));
       await untilUnlocked(fixture);
-      await fixture.client.transaction((again) => {
-        for (const name of names) again.sub(fixture.prefix).delete(name);
+      await fixture.client.transaction((nextTxn) => {
+        for (const name of names) nextTxn.sub(fixture.prefix).delete(name);
       });
       assert.deepEqual(await scanAll(fixture), {});
       await untilUnlocked(fixture);

@@ -5,7 +5,7 @@ import { create, type DescField, type DescMessage, type Message, ScalarType } fr
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import * as fc from "fast-check";
 
-const edges = fc.constantFrom(
+const boundaryValues = fc.constantFrom(
   0n,
   1n,
   127n,
@@ -16,7 +16,7 @@ const edges = fc.constantFrom(
   2n ** 63n,
   2n ** 64n - 1n,
 );
-const uint64 = fc.oneof(edges, fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }));
+const uint64 = fc.oneof(boundaryValues, fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }));
 const int64 = uint64.map((value) => BigInt.asIntN(64, value));
 const uint32 = fc.oneof(
   fc.constantFrom(0, 1, 127, 128, 2 ** 32 - 1),
@@ -25,14 +25,14 @@ const uint32 = fc.oneof(
 const int32 = uint32.map((value) => value | 0);
 
 /** Byte strings, biased toward lengths at varint boundaries. */
-export const someBytes: fc.Arbitrary<Uint8Array> = fc.oneof(
+export const arbitraryBytes: fc.Arbitrary<Uint8Array> = fc.oneof(
   fc.uint8Array({ maxLength: 12 }),
   fc.constantFrom(0, 1, 63, 64, 65, 127, 128, 300).map((length) => new Uint8Array(length).fill(length)),
 );
 
 const SCALARS: Partial<Record<ScalarType, fc.Arbitrary<unknown>>> = {
   [ScalarType.BOOL]: fc.boolean(),
-  [ScalarType.BYTES]: someBytes,
+  [ScalarType.BYTES]: arbitraryBytes,
   [ScalarType.DOUBLE]: fc.double({ noNaN: true }),
   [ScalarType.STRING]: fc.string({ unit: "grapheme", maxLength: 8 }),
   [ScalarType.UINT64]: uint64,
@@ -66,16 +66,16 @@ export function arbitraryMessage(
 function arbitraryField(field: DescField, depth: number): fc.Arbitrary<unknown> | undefined {
   if (field.fieldKind === "map") return undefined;
   const kind = field.fieldKind === "list" ? field.listKind : field.fieldKind;
-  let one: fc.Arbitrary<unknown> | undefined;
-  if (kind === "scalar" && field.scalar !== undefined) one = SCALARS[field.scalar];
+  let element: fc.Arbitrary<unknown> | undefined;
+  if (kind === "scalar" && field.scalar !== undefined) element = SCALARS[field.scalar];
   else if (kind === "enum" && field.enum !== undefined) {
     // Unknown enum values must round-trip too.
-    one = fc.constantFrom(...field.enum.values.map(({ number }) => number), 77, -1);
+    element = fc.constantFrom(...field.enum.values.map(({ number }) => number), 77, -1);
   } else if (field.message !== undefined && depth > 0) {
-    one = arbitraryMessage(field.message, { depth: depth - 1 });
+    element = arbitraryMessage(field.message, { depth: depth - 1 });
   }
-  if (one === undefined) return undefined;
-  return field.fieldKind === "list" ? fc.array(one, { maxLength: 3 }) : one;
+  if (element === undefined) return undefined;
+  return field.fieldKind === "list" ? fc.array(element, { maxLength: 3 }) : element;
 }
 
 /** Fields of every wire type that kvproto does not define. */
@@ -90,11 +90,13 @@ export const unknownFields: fc.Arbitrary<Uint8Array> = fc.constantFrom(
 );
 
 /** Strips `$typeName`, `$unknown` and undefined fields from a message. */
-export function plain(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(plain);
+export function toPlainObject(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(toPlainObject);
   if (typeof value !== "object" || value === null || value instanceof Uint8Array) return value;
-  const kept = Object.entries(value).filter(([name, inner]) => !name.startsWith("$") && inner !== undefined);
-  return Object.fromEntries(kept.map(([name, inner]) => [name, plain(inner)]));
+  const definedEntries = Object.entries(value).filter(([name, inner]) =>
+    !name.startsWith("$") && inner !== undefined
+  );
+  return Object.fromEntries(definedEntries.map(([name, inner]) => [name, toPlainObject(inner)]));
 }
 
 /** Keys biased toward shared prefixes, the empty key, and the bytes 0x00, 0x01, 0xfe and 0xff. */

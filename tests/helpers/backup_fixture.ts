@@ -84,13 +84,13 @@ export async function untilRestorable(
   directory: string,
   ts: bigint,
   cli: CliProcess,
-  limitMs?: number,
+  timeoutMs?: number,
 ): Promise<void> {
   await poll(`the backup reaches ${ts}`, async () => {
     if (!cli.isRunning) throw new Error(`The backup exited with ${await cli.exited}: ${cli.output}`);
     const manifest = (await findBackup(directory))?.manifest;
     return manifest !== undefined && restorableWindows(manifest).some(({ toTs }) => toTs >= ts);
-  }, limitMs);
+  }, timeoutMs);
 }
 
 /** Returns the entries under a prefix as `key=hex`, with the prefix stripped. */
@@ -103,7 +103,7 @@ export async function stateOf(client: Client, prefix: string, ts?: Timestamp): P
 export interface BackupFixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
-  readonly at: readonly string[];
+  readonly connectArgs: readonly string[];
   readonly directory: string;
   /** Commits puts and deletes, and returns the commit timestamp. */
   write(entries: Record<string, string | undefined>): Promise<Timestamp>;
@@ -116,11 +116,11 @@ export async function startBackupFixture(options: PlaygroundOptions = {}): Promi
   const directory = stack.use(await temporaryFiles())("backup");
   const cluster = stack.use(await Playground.start({ dataMode: "txn", ports: {}, ...options }));
   const client = stack.use(await connect(cluster, { timeoutMs: 120_000 }));
-  const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
+  const connectArgs = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
   return {
     cluster,
     client,
-    at,
+    connectArgs,
     directory,
     async write(entries): Promise<Timestamp> {
       const txn = await client.begin({ commit: "2pc" });
@@ -131,8 +131,9 @@ export async function startBackupFixture(options: PlaygroundOptions = {}): Promi
       await txn.commit();
       return txn.commitTs ?? assert.fail();
     },
-    backup: (...args) => tikv(...at, "backup", directory, "--prefix", "a/", "--once", ...args),
-    restore: (until, ...args) => tikv(...at, "restore", directory, "--until", String(until), ...args),
+    backup: (...args) => tikv(...connectArgs, "backup", directory, "--prefix", "a/", "--once", ...args),
+    restore: (until, ...args) =>
+      tikv(...connectArgs, "restore", directory, "--until", String(until), ...args),
     [Symbol.asyncDispose]: () => stack.disposeAsync(),
   };
 }
@@ -162,7 +163,7 @@ export async function delayedCommit(
 }
 
 /** Deletes a prefix with a bare DeleteRange, as another client would, without notifying backups. */
-export async function deleteUnannounced(client: Client, prefix: string): Promise<void> {
+export async function deleteRangeDirectly(client: Client, prefix: string): Promise<void> {
   await client.plan(Rpc.kvDeleteRange, {})
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()
     .run();

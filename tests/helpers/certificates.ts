@@ -35,7 +35,7 @@ export function createAuthority(commonName: string = "Test CA"): Authority {
   return {
     cert: pem("CERTIFICATE", certificate(name, name, pair.publicKey, pair.privateKey, caExtensions, false)),
     issue(options: IssueOptions = {}): Identity {
-      const own = generateKeyPairSync("ec", { namedCurve: "P-256" });
+      const keyPair = generateKeyPairSync("ec", { namedCurve: "P-256" });
       const subject = nameOf(options.commonName ?? "test");
       const names = [
         ...(options.dnsNames ?? []).map((dns) => tlv(0x82, text(dns))),
@@ -49,14 +49,14 @@ export function createAuthority(commonName: string = "Test CA"): Authority {
       const der = certificate(
         name,
         subject,
-        own.publicKey,
+        keyPair.publicKey,
         pair.privateKey,
         extensions,
         options.isExpired === true,
       );
       return {
         cert: pem("CERTIFICATE", der),
-        key: own.privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
+        key: keyPair.privateKey.export({ type: "pkcs8", format: "pem" }).toString(),
       };
     },
   };
@@ -107,7 +107,9 @@ function oid(dotted: string): Uint8Array {
   const bytes = [first * 40 + second];
   for (const part of rest) {
     const groups = [part & 0x7f];
-    for (let left = part >>> 7; left > 0; left >>>= 7) groups.unshift((left & 0x7f) | 0x80);
+    for (let remaining = part >>> 7; remaining > 0; remaining >>>= 7) {
+      groups.unshift((remaining & 0x7f) | 0x80);
+    }
     bytes.push(...groups);
   }
   return tlv(0x06, Uint8Array.from(bytes));
@@ -128,13 +130,13 @@ function tlv(tag: number, value: Uint8Array): Uint8Array {
 }
 
 function concat(parts: readonly Uint8Array[]): Uint8Array {
-  const all = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let at = 0;
+  const joined = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+  let offset = 0;
   for (const part of parts) {
-    all.set(part, at);
-    at += part.length;
+    joined.set(part, offset);
+    offset += part.length;
   }
-  return all;
+  return joined;
 }
 
 function text(value: string): Uint8Array {

@@ -38,9 +38,9 @@ export async function tikv(...args: readonly string[]): Promise<CliResult> {
  * test runner.
  */
 export function interruptLater(signal: "SIGINT" | "SIGTERM" = "SIGINT"): () => void {
-  const others = new Set(process.listeners(signal));
+  const existingListeners = new Set(process.listeners(signal));
   return () => {
-    for (const stop of process.listeners(signal)) if (!others.has(stop)) stop(signal);
+    for (const stop of process.listeners(signal)) if (!existingListeners.has(stop)) stop(signal);
   };
 }
 

@@ -60,7 +60,7 @@ export interface CommitFixtureOptions {
   readonly defaults?: CallOptions;
   readonly limits?: Partial<CommitLimits>;
   /** Connects to this fixture's cluster instead of starting one. */
-  readonly joins?: CommitFixture;
+  readonly sharesClusterWith?: CommitFixture;
 }
 
 export class CommitFixture implements AsyncDisposable {
@@ -79,7 +79,7 @@ export class CommitFixture implements AsyncDisposable {
     this.base = base;
     this.#sent = sent;
     const { oracle } = base.session;
-    const counting: Oracle = {
+    const countingOracle: Oracle = {
       timestamp: async (operation) => {
         this.#timestamps++;
         return this.mapTimestamp(await oracle.timestamp(operation));
@@ -88,7 +88,7 @@ export class CommitFixture implements AsyncDisposable {
         return oracle.latest;
       },
     };
-    const session = { ...base.session, limits, oracle: counting };
+    const session = { ...base.session, limits, oracle: countingOracle };
     this.txns = new Transactions({ ...base.dependencies, session }, defaults);
   }
 
@@ -97,9 +97,9 @@ export class CommitFixture implements AsyncDisposable {
     const sent: SentCommand[] = [];
     let now = (): number => 0;
     const base = await SnapshotFixture.start(
-      options.joins?.base ?? { splitKeys: ["m"], ...options.cluster },
+      options.sharesClusterWith?.base ?? { splitKeys: ["m"], ...options.cluster },
       { timeoutMs: 60_000, ...options.client },
-      (transport) => tapped(transport, (name, body) => sent.push({ name, body, at: now() })),
+      (transport) => recordingTransport(transport, (name, body) => sent.push({ name, body, at: now() })),
     );
     now = () => base.clock.now();
     return new CommitFixture(base, sent, options);
@@ -138,7 +138,7 @@ export class CommitFixture implements AsyncDisposable {
   }
 
   sent<N extends keyof Bodies>(name: N): SentCommand<N>[] {
-    return this.#sent.filter((one): one is SentCommand<N> => one.name === name);
+    return this.#sent.filter((command): command is SentCommand<N> => command.name === name);
   }
 
   bodies<N extends keyof Bodies>(name: N): Bodies[N][] {
@@ -224,7 +224,10 @@ const RECORDED: ReadonlySet<string> = new Set<keyof Bodies>([
   "BroadcastTxnStatus",
 ]);
 
-function tapped(transport: Transport, onSent: (name: keyof Bodies, body: never) => void): Transport {
+function recordingTransport(
+  transport: Transport,
+  onSent: (name: keyof Bodies, body: never) => void,
+): Transport {
   return {
     // Requests too large for BatchCommands are sent as unary calls.
     unary(endpoint, path, message, options): ReturnType<Transport["unary"]> {

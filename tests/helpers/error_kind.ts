@@ -25,15 +25,15 @@ export async function rejectsKind(promise: Promise<unknown>, ...kinds: ErrorKind
 }
 
 /** Asserts that `action` throws a {@linkcode TikvError} of this kind, and returns it. */
-export function throwsKind(action: () => unknown, kind: ErrorKind, why = ""): TikvError {
+export function throwsKind(action: () => unknown, kind: ErrorKind, message = ""): TikvError {
   try {
     action();
   } catch (error) {
     assert.ok(TikvError.is(error), `expected a TikvError, got ${error}`);
-    assert.equal(error.kind, kind, why);
+    assert.equal(error.kind, kind, message);
     return error;
   }
-  assert.fail(`expected a TikvError of kind "${kind}", nothing was thrown ${why}`);
+  assert.fail(`expected a TikvError of kind "${kind}", nothing was thrown ${message}`);
 }
 
 /** Asserts that a promise rejects with an {@linkcode RpcError}, and returns it. */

@@ -29,7 +29,7 @@ export class FakeRegions implements RegionSource, RequestSender {
   #nextId = 1n;
   #respond: Responder;
   /** Maximum number of regions that `locateRange()` returns. */
-  window = Infinity;
+  maxRegionsPerLookup = Infinity;
   inFlight = 0;
   maxInFlight = 0;
 
@@ -71,7 +71,7 @@ export class FakeRegions implements RegionSource, RequestSender {
     { limit }: { readonly limit: number },
   ): Promise<Region[]> {
     const found = this.#regions.filter((region) => intersect(region, range) !== undefined);
-    return Promise.resolve(found.slice(0, Math.min(limit, this.window)));
+    return Promise.resolve(found.slice(0, Math.min(limit, this.maxRegionsPerLookup)));
   }
 
   groupKeys(keys: readonly Uint8Array[]): Promise<{ region: Region; indexes: number[] }[]> {

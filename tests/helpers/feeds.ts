@@ -50,7 +50,7 @@ export function openFeed(cluster: Playground, options: FeedStreamOptions = {}): 
   const { version = "8.5.0", metadata = { features: "stream-multiplexing" }, storeId = 1n } = options;
   const { transport, environment } = cluster.connectOptions();
   const address = cluster.stores().find(({ id }) => id === storeId)?.address ?? "";
-  const seen: { status: WireStatus | undefined } = { status: undefined };
+  const closeState: { status: WireStatus | undefined } = { status: undefined };
   const rows: Event_Row[] = [];
   const errors: FeedStream["errors"] = [];
   const resolved: ResolvedTs[] = [];
@@ -69,7 +69,7 @@ export function openFeed(cluster: Playground, options: FeedStreamOptions = {}): 
       }
     },
     onClose(status): void {
-      seen.status = status;
+      closeState.status = status;
     },
   }, { deadline: Deadline.never(environment.clock), metadata });
   const send: FeedStream["send"] = (request) => {
@@ -81,7 +81,7 @@ export function openFeed(cluster: Playground, options: FeedStreamOptions = {}): 
     errors,
     resolved,
     get status() {
-      return seen.status;
+      return closeState.status;
     },
     stream,
     send,
@@ -93,7 +93,7 @@ export function openFeed(cluster: Playground, options: FeedStreamOptions = {}): 
 }
 
 /** Starts an iteration and consumes its first item. Closing the client ends it. */
-export async function started<T>(source: AsyncIterable<T>): Promise<AsyncIterator<T, never>> {
+export async function startIterator<T>(source: AsyncIterable<T>): Promise<AsyncIterator<T, never>> {
   const iterator = source[Symbol.asyncIterator]();
   await iterator.next();
   return iterator as AsyncIterator<T, never>;
@@ -104,13 +104,15 @@ export async function changesUpTo(
   feed: AsyncIterable<ChangeEvent> | AsyncIterator<ChangeEvent, never>,
   ts: bigint,
 ): Promise<string[]> {
-  const seen: string[] = [];
+  const closeState: string[] = [];
   const events = "next" in feed ? { [Symbol.asyncIterator]: () => ({ next: () => feed.next() }) } : feed;
   for await (const event of events) {
-    for (const { key, value } of event.changes) seen.push(`${utf8Decode(key)}=${value && utf8Decode(value)}`);
+    for (const { key, value } of event.changes) {
+      closeState.push(`${utf8Decode(key)}=${value && utf8Decode(value)}`);
+    }
     if (event.kind === "resolved" && event.ts >= ts) break;
   }
-  return seen;
+  return closeState;
 }
 
 /**

@@ -16,7 +16,7 @@ export const FRAME = {
 } as const;
 
 /** END_STREAM of DATA and HEADERS, ACK of SETTINGS and PING. */
-export const END_OR_ACK = 1;
+export const END_STREAM_OR_ACK = 1;
 const END_HEADERS = 4;
 
 export interface Frame {
@@ -34,10 +34,10 @@ export class PeerConnection {
   /** Whether PING and SETTINGS frames are acknowledged automatically. */
   autoAck = true;
   #buffer: Uint8Array = new Uint8Array(0);
-  #prefaceLeft = 24;
+  #prefaceRemaining = 24;
   #hasSentSettings = false;
   #isAckPending = false;
-  #wake: (() => void)[] = [];
+  #waiters: (() => void)[] = [];
 
   constructor(socket: net.Socket) {
     this.socket = socket;
@@ -59,7 +59,7 @@ export class PeerConnection {
         return found;
       }
       if (this.isClosed) throw new Error(`The connection closed before a frame of type ${type}`);
-      await new Promise<void>((resolve) => this.#wake.push(resolve));
+      await new Promise<void>((resolve) => this.#waiters.push(resolve));
     }
   }
 
@@ -97,7 +97,7 @@ export class PeerConnection {
       // HPACK: literal without indexing, new name (RFC 7541 6.2.2).
       block.push(0, name.length, ...ascii(name), value.length, ...ascii(value));
     }
-    const flags = END_HEADERS | (isLast ? END_OR_ACK : 0);
+    const flags = END_HEADERS | (isLast ? END_STREAM_OR_ACK : 0);
     this.send(FRAME.HEADERS, flags, streamId, Uint8Array.from(block));
   }
 
@@ -109,37 +109,37 @@ export class PeerConnection {
   }
 
   #feed(chunk: Uint8Array): void {
-    const skipped = Math.min(this.#prefaceLeft, chunk.length);
-    this.#prefaceLeft -= skipped;
-    const all = new Uint8Array(this.#buffer.length + chunk.length - skipped);
-    all.set(this.#buffer);
-    all.set(chunk.subarray(skipped), this.#buffer.length);
-    let at = 0;
-    while (all.length - at >= 9) {
-      const view = new DataView(all.buffer, at);
+    const skipped = Math.min(this.#prefaceRemaining, chunk.length);
+    this.#prefaceRemaining -= skipped;
+    const joined = new Uint8Array(this.#buffer.length + chunk.length - skipped);
+    joined.set(this.#buffer);
+    joined.set(chunk.subarray(skipped), this.#buffer.length);
+    let offset = 0;
+    while (joined.length - offset >= 9) {
+      const view = new DataView(joined.buffer, offset);
       const length = view.getUint32(0) >>> 8;
-      if (all.length - at - 9 < length) break;
+      if (joined.length - offset - 9 < length) break;
       this.#onFrame({
         type: view.getUint8(3),
         flags: view.getUint8(4),
         streamId: view.getUint32(5) & 0x7fffffff,
-        payload: all.slice(at + 9, at + 9 + length),
+        payload: joined.slice(offset + 9, offset + 9 + length),
       });
-      at += 9 + length;
+      offset += 9 + length;
     }
-    this.#buffer = all.slice(at);
+    this.#buffer = joined.slice(offset);
   }
 
   #onFrame(frame: Frame): void {
     // connect-node opens each connection with a health check on stream 1, which tests ignore.
     if (usesConnectNode && frame.streamId === 1) return;
-    const isAck = (frame.flags & END_OR_ACK) !== 0;
+    const isAck = (frame.flags & END_STREAM_OR_ACK) !== 0;
     if (this.autoAck && !isAck) {
       if (frame.type === FRAME.SETTINGS) {
         this.#isAckPending = true;
         this.#acknowledge();
       }
-      if (frame.type === FRAME.PING) this.send(FRAME.PING, END_OR_ACK, 0, frame.payload);
+      if (frame.type === FRAME.PING) this.send(FRAME.PING, END_STREAM_OR_ACK, 0, frame.payload);
     }
     this.frames.push(frame);
     this.#notify();
@@ -149,13 +149,13 @@ export class PeerConnection {
   #acknowledge(): void {
     if (!this.#hasSentSettings || !this.#isAckPending) return;
     this.#isAckPending = false;
-    this.send(FRAME.SETTINGS, END_OR_ACK, 0);
+    this.send(FRAME.SETTINGS, END_STREAM_OR_ACK, 0);
   }
 
   #notify(): void {
-    const wake = this.#wake;
-    this.#wake = [];
-    for (const resolve of wake) resolve();
+    const waiters = this.#waiters;
+    this.#waiters = [];
+    for (const resolve of waiters) resolve();
   }
 }
 
@@ -191,5 +191,5 @@ export function uint32(value: number): number[] {
 }
 
 function ascii(text: string): number[] {
-  return Array.from(text, (letter) => letter.charCodeAt(0));
+  return Array.from(text, (char) => char.charCodeAt(0));
 }

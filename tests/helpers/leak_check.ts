@@ -8,18 +8,22 @@ import { afterEach, beforeEach } from "node:test";
 
 const { setTimeout } = globalThis;
 /** Deno also lists unreferenced servers, such as those that reserve ports, so only Node checks servers. */
-const CHECKED = "Deno" in globalThis ? /^(Timeout|TCPSocket|TLS|Process)/ : /^(Timeout|TCP|TLS|Process)/;
+const CHECKED_RESOURCES = "Deno" in globalThis
+  ? /^(Timeout|TCPSocket|TLS|Process)/
+  : /^(Timeout|TCP|TLS|Process)/;
 const leaks: string[] = [];
 let before: readonly string[] = [];
 
 function active(): string[] {
-  return process.getActiveResourcesInfo().filter((kind) => CHECKED.test(kind));
+  return process.getActiveResourcesInfo().filter((kind) => CHECKED_RESOURCES.test(kind));
 }
 
 function leaked(): string[] {
-  const now = active();
-  for (const kind of before) if (now.includes(kind)) now.splice(now.indexOf(kind), 1);
-  return now;
+  const activeResources = active();
+  for (const kind of before) {
+    if (activeResources.includes(kind)) activeResources.splice(activeResources.indexOf(kind), 1);
+  }
+  return activeResources;
 }
 
 beforeEach(() => {
@@ -28,7 +32,7 @@ beforeEach(() => {
 
 afterEach(async ({ name }) => {
   // Handles close asynchronously. A timer is listed until its callback has returned, hence the immediate.
-  for (let turn = 0; turn < 50 && leaked().length > 0; turn++) {
+  for (let tick = 0; tick < 50 && leaked().length > 0; tick++) {
     await new Promise((resolve) => setTimeout(() => setImmediate(resolve), 5));
   }
   const kinds = leaked();

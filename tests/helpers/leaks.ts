@@ -39,26 +39,26 @@ export function countingEnvironment(base: Environment = systemEnvironment): Coun
 
 /** Fails with the creation stacks of any timers still pending after a short grace period. */
 export async function assertNoTimers(environment: CountingEnvironment): Promise<void> {
-  for (let turn = 0; turn < 20 && environment.pendingTimers().length > 0; turn++) {
+  for (let tick = 0; tick < 20 && environment.pendingTimers().length > 0; tick++) {
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
-  const left = environment.pendingTimers();
-  assert.equal(left.length, 0, `${left.length} timers are left:\n${left.join("\n")}`);
+  const leakedTimers = environment.pendingTimers();
+  assert.equal(leakedTimers.length, 0, `${leakedTimers.length} timers are left:\n${leakedTimers.join("\n")}`);
 }
 
 /** Runs `work` and returns the reasons of any unhandled rejections. */
 export async function unhandledDuring(work: () => Promise<void>): Promise<unknown[]> {
-  const seen: unknown[] = [];
-  const note = (reason: unknown): void => {
-    seen.push(reason);
+  const rejections: unknown[] = [];
+  const onUnhandled = (reason: unknown): void => {
+    rejections.push(reason);
   };
-  process.on("unhandledRejection", note);
+  process.on("unhandledRejection", onUnhandled);
   try {
     await work();
     // Runtimes report unhandled rejections after the microtask queue drains.
-    for (let turn = 0; turn < 3; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+    for (let tick = 0; tick < 3; tick++) await new Promise<void>((resolve) => setImmediate(resolve));
   } finally {
-    process.off("unhandledRejection", note);
+    process.off("unhandledRejection", onUnhandled);
   }
-  return seen;
+  return rejections;
 }

@@ -101,37 +101,37 @@ export interface BrokenTlsServer extends AsyncDisposable {
 
 /** The server supports a single connection. */
 export async function startBrokenTlsServer(): Promise<BrokenTlsServer> {
-  const authority = createAuthority();
+  const ca = createAuthority();
   const sockets: net.Socket[] = [];
-  const tracked = (socket: net.Socket): net.Socket => (sockets.push(socket), socket.on("error", () => {}));
+  const track = (socket: net.Socket): net.Socket => (sockets.push(socket), socket.on("error", () => {}));
   const portOf = (server: net.Server): number => (server.address() as net.AddressInfo).port;
   let requests = 0;
-  const secure = tls.createServer(authority.issue({ ips: ["127.0.0.1"] }), (socket) => {
-    tracked(socket).once("data", () => {
+  const tlsServer = tls.createServer(ca.issue({ ips: ["127.0.0.1"] }), (socket) => {
+    track(socket).once("data", () => {
       requests++;
       sockets[0]?.write("this is not a TLS record");
     });
   });
   // A TLS socket cannot write plain bytes, so a proxy does.
   const proxy = net.createServer((socket) => {
-    tracked(socket).pipe(tracked(net.connect(portOf(secure), "127.0.0.1"))).pipe(socket);
+    track(socket).pipe(track(net.connect(portOf(tlsServer), "127.0.0.1"))).pipe(socket);
   });
-  for (const server of [secure, proxy]) await once(server.listen(0, "127.0.0.1"), "listening");
+  for (const server of [tlsServer, proxy]) await once(server.listen(0, "127.0.0.1"), "listening");
   return {
     address: `127.0.0.1:${portOf(proxy)}`,
-    ca: authority.cert,
+    ca: ca.cert,
     get requests(): number {
       return requests;
     },
     async [Symbol.asyncDispose](): Promise<void> {
       for (const socket of sockets) socket.destroy();
-      for (const server of [secure, proxy]) await once(server.close(), "close");
+      for (const server of [tlsServer, proxy]) await once(server.close(), "close");
     },
   };
 }
 
 /** Returns a port with no listener, reserved for the lifetime of this process. */
-export async function deadPort(): Promise<number> {
+export async function closedPort(): Promise<number> {
   const { listener } = await listenAndReserve((port) => Promise.resolve(port));
   return listener;
 }

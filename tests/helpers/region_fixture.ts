@@ -118,8 +118,8 @@ export class FakeMeta implements MetaSource {
 
   previousRegion(key: Uint8Array, o: MetaOptions): Promise<RegionMeta | undefined> {
     return this.#respond("previousRegion", o, () => {
-      const at = this.regions.findIndex((region) => contains(region, key));
-      return this.regions[at - 1];
+      const index = this.regions.findIndex((region) => contains(region, key));
+      return this.regions[index - 1];
     });
   }
 

@@ -17,14 +17,14 @@ export interface RunningRelay extends AsyncDisposable {
 /** Runs the command on a free port. */
 export async function startRelay(...args: readonly string[]): Promise<RunningRelay> {
   const terminate = interruptLater("SIGTERM");
-  const others = process.listeners("SIGINT");
+  const existingListeners = process.listeners("SIGINT");
   const { promise: printed, resolve } = Promise.withResolvers<string>();
   process.env["TIKV_RELAY_TOKEN"] = RELAY_TOKEN;
   const exited = main(["relay", "--port", "0", ...args], (text) => Promise.resolve(resolve(text)));
   const text = await Promise.race([printed, exited]);
   delete process.env["TIKV_RELAY_TOKEN"];
   for (const listener of process.listeners("SIGINT")) {
-    if (!others.includes(listener)) process.off("SIGINT", listener);
+    if (!existingListeners.includes(listener)) process.off("SIGINT", listener);
   }
   const stop = (): Promise<number> => {
     terminate();

@@ -84,14 +84,14 @@ export class ScriptedPd {
     if (method === undefined) return undefined;
     return {
       onMessage: (bytes) => {
-        const seen: RecordedCall = {
+        const recordedCall: RecordedCall = {
           method: method.name,
           address: call.localAddress,
           metadata: call.metadata,
           request: fromBinary(method.input, bytes),
         };
-        this.calls.push(seen);
-        const response = this.on[method.name]?.(seen) ?? this.#defaultResponse(seen);
+        this.calls.push(recordedCall);
+        const response = this.on[method.name]?.(recordedCall) ?? this.#defaultResponse(recordedCall);
         if (response === "silent") return;
         this.#respond(call, method.output, response);
       },
@@ -143,8 +143,8 @@ export class ScriptedPd {
     if (host === undefined) return undefined;
     if (this.leader === undefined) return { grpc: GRPC.UNAVAILABLE, text: "not leader" };
     if (host === `http://${this.leader}`) return "yes";
-    const seen = `forwarded host "${host}" is not a client URL of the PD leader`;
-    return { grpc: GRPC.INVALID_ARGUMENT, text: `${seen}: pd is not leader of cluster` };
+    const recordedCall = `forwarded host "${host}" is not a client URL of the PD leader`;
+    return { grpc: GRPC.INVALID_ARGUMENT, text: `${recordedCall}: pd is not leader of cluster` };
   }
 
   /** The default `GetMembers` response. */

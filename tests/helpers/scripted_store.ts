@@ -24,7 +24,7 @@ import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
 export const ADDRESS = "store-1:20160";
 
-export interface Received {
+export interface ReceivedCommand {
   readonly id: bigint;
   readonly cmd: BatchCommandsRequest_Request["cmd"];
 }
@@ -33,11 +33,11 @@ export interface Received {
 export interface ScriptedStream {
   readonly call: ServerCall;
   /** The commands of each received message. */
-  readonly batches: Received[][];
+  readonly batches: ReceivedCommand[][];
   /** Whether the client half-closed. */
   readonly isEnded: boolean;
   /** Responds to the commands in one message, using `reply()`. */
-  respond(commands: readonly Received[], extra?: Record<string, unknown>): void;
+  respond(commands: readonly ReceivedCommand[], extra?: Record<string, unknown>): void;
   end(status?: ServerStatus): void;
 }
 
@@ -56,7 +56,7 @@ export interface ScriptedStoreOptions {
 }
 
 /** Echoes the key of a `RawGet` as its value. Other commands get an empty response. */
-export function response({ cmd }: Received): BatchCommandsResponse_Response {
+export function response({ cmd }: ReceivedCommand): BatchCommandsResponse_Response {
   if (cmd.case === undefined) return create(BatchCommandsResponse_ResponseSchema);
   const value = cmd.case === "RawGet" ? { value: cmd.value.key } : {};
   return create(BatchCommandsResponse_ResponseSchema, { cmd: { case: cmd.case, value } as never });
@@ -119,7 +119,7 @@ export class ScriptedStore {
   /** Sends a command, with a default timeout of 1 s. */
   send<C extends CommandName>(
     name: C,
-    plain: BodyOf<C>,
+    requestBody: BodyOf<C>,
     options: {
       readonly timeoutMs?: number;
       readonly signal?: AbortSignal;
@@ -131,7 +131,7 @@ export class ScriptedStore {
   ): Promise<ResponseOf<C>> {
     const { timeoutMs = 1000, signal, context = new Uint8Array(), ...rest } = options;
     const command = COMMANDS[name] as Descriptor<BodyOf<C>, ResponseOf<C>>;
-    const request = { context, body: command.encode(plain), plain };
+    const request = { context, body: command.encode(requestBody), plain: requestBody };
     const deadline = Deadline.after(this.clock, timeoutMs, signal);
     return this.client.call<BodyOf<C>, ResponseOf<C>>({ address: ADDRESS }, command, request, {
       deadline,
@@ -162,7 +162,7 @@ export class ScriptedStore {
 
 class Stream implements ScriptedStream {
   readonly call: ServerCall;
-  readonly batches: Received[][] = [];
+  readonly batches: ReceivedCommand[][] = [];
   isEnded = false;
 
   constructor(call: ServerCall) {
@@ -180,7 +180,7 @@ class Stream implements ScriptedStream {
     this.isEnded = true;
   }
 
-  respond(commands: readonly Received[], extra: Record<string, unknown> = {}): void {
+  respond(commands: readonly ReceivedCommand[], extra: Record<string, unknown> = {}): void {
     const message = create(BatchCommandsResponseSchema, {
       requestIds: commands.map(({ id }) => id),
       responses: commands.map(response),

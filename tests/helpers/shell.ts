@@ -24,7 +24,7 @@ export async function shell(
 ): Promise<ShellResult> {
   const program = [await runtimeBinary(runtime), ...SCRIPT_ARGUMENTS[runtime], join(ROOT, "tools/tikv.ts")];
   const command = new Deno.Command("bash", {
-    args: ["-c", `tikv() { ${program.map((word) => `'${word}'`).join(" ")} "$@"; }\n${script}`],
+    args: ["-c", `tikv() { ${program.map((arg) => `'${arg}'`).join(" ")} "$@"; }\n${script}`],
     cwd,
     env: {
       TIKV_PD_ADDRS: cluster.pdAddresses.join(","),

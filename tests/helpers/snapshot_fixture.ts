@@ -66,9 +66,9 @@ export class SnapshotFixture implements AsyncDisposable {
     clientOptions: ClientOptions = {},
     tap: (transport: Transport) => Transport = (transport) => transport,
   ): Promise<SnapshotFixture> {
-    const joined = options instanceof SnapshotFixture ? options : undefined;
-    const clock = joined?.clock ?? new ManualClock();
-    const cluster = joined?.cluster ??
+    const sharedFixture = options instanceof SnapshotFixture ? options : undefined;
+    const clock = sharedFixture?.clock ?? new ManualClock();
+    const cluster = sharedFixture?.cluster ??
       await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options as PlaygroundOptions });
     const { pd, transport, environment } = cluster.connectOptions();
     const calls: InterceptedCall[] = [];
@@ -82,12 +82,19 @@ export class SnapshotFixture implements AsyncDisposable {
       }],
       ...clientOptions,
     });
-    const connecting = assemble(
+    const connectPromise = assemble(
       { endpoints: pd, settings, transport: tap(transport) },
       Deadline.after(clock, 10_000),
     );
-    const parts = await clock.run(connecting);
-    return new SnapshotFixture({ cluster, clock, calls, events, parts, ownsCluster: joined === undefined });
+    const parts = await clock.run(connectPromise);
+    return new SnapshotFixture({
+      cluster,
+      clock,
+      calls,
+      events,
+      parts,
+      ownsCluster: sharedFixture === undefined,
+    });
   }
 
   get session(): TxnSession {
@@ -141,17 +148,17 @@ export class SnapshotFixture implements AsyncDisposable {
   }
 
   async commit(keys: readonly string[], startTs: bigint, commitTs?: bigint): Promise<bigint> {
-    const at = commitTs ?? await this.ts();
+    const resolvedCommitTs = commitTs ?? await this.ts();
     for (const key of keys) {
       const request = this.session.routing.sender.request(COMMANDS.KvCommit, {
         startVersion: startTs,
         keys: [utf8Encode(key)],
-        commitVersion: at,
+        commitVersion: resolvedCommitTs,
       });
       const { error } = await this.#send(key, request);
       if (error !== undefined) throw new Error(`the commit of ${key} failed`);
     }
-    return at;
+    return resolvedCommitTs;
   }
 
   async rollBack(keys: readonly string[], startTs: bigint): Promise<void> {

@@ -31,7 +31,7 @@ export interface TxnFixture extends AsyncDisposable {
 export async function startTxnFixture(options: PlaygroundOptions = {}): Promise<TxnFixture> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options });
-  const opened: ClientLayers[] = [];
+  const openClients: ClientLayers[] = [];
   return {
     cluster,
     clock,
@@ -40,11 +40,11 @@ export async function startTxnFixture(options: PlaygroundOptions = {}): Promise<
       const settings = resolveSettings({ environment, ...clientOptions });
       const deadline = Deadline.after(clock, 10_000);
       const parts = await clock.run(assemble({ endpoints: pd, settings, transport }, deadline));
-      opened.push(parts);
+      openClients.push(parts);
       return { parts, txns: new Transactions(parts.txn(), {}) };
     },
     async [Symbol.asyncDispose](): Promise<void> {
-      for (const parts of opened) await clock.run(parts.close());
+      for (const parts of openClients) await clock.run(parts.close());
       await cluster.close();
     },
   };
@@ -114,7 +114,7 @@ export async function openRecording(
 ): Promise<RecordingClient> {
   const sent: SentAttempt[] = [];
   const events: ClientEvent[] = [];
-  const opened = await fixture.open({
+  const openClients = await fixture.open({
     observe: (event) => events.push(event),
     ...options,
     interceptors: [(call, next) => {
@@ -123,10 +123,10 @@ export async function openRecording(
     }, ...options.interceptors ?? []],
   });
   return {
-    ...opened,
+    ...openClients,
     events,
     sent,
-    bodies: (method) => sent.filter((one) => one.method === method).map(({ body }) => body as never),
+    bodies: (method) => sent.filter((attempt) => attempt.method === method).map(({ body }) => body as never),
   };
 }
 
@@ -171,11 +171,11 @@ export function begin(
 export async function locksIn(
   { clock }: TxnFixture,
   { parts }: Pick<RecordingClient, "parts">,
-  regionsOf: readonly string[] = ["a"],
+  regionKeys: readonly string[] = ["a"],
 ): Promise<string[]> {
   const { session } = parts.txn();
   const found: string[] = [];
-  for (const key of regionsOf) {
+  for (const key of regionKeys) {
     const operation = new Operation("test", {
       deadline: Deadline.after(clock, 10_000),
       environment: session.settings.environment,
@@ -190,8 +190,8 @@ export async function locksIn(
       sendToKey(session.routing, utf8Encode(key), { request, operation }),
     );
     for (const lock of response.locks) {
-      const all = lock.sharedLockInfos.length > 0 ? lock.sharedLockInfos : [lock];
-      for (const one of all) found.push(`${utf8Decode(lock.key)}@${one.lockVersion}`);
+      const holders = lock.sharedLockInfos.length > 0 ? lock.sharedLockInfos : [lock];
+      for (const attempt of holders) found.push(`${utf8Decode(lock.key)}@${attempt.lockVersion}`);
     }
   }
   return found;
@@ -241,7 +241,7 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
   };
   const heartbeat = new Heartbeat(txn);
   const held: string[] = [];
-  const opened: PessimisticLocksFixture = {
+  const openClients: PessimisticLocksFixture = {
     client,
     txn,
     heartbeat,
@@ -252,7 +252,7 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
       heartbeat,
       onHeld: (key, lock) => {
         held.push(text(key) as string);
-        opened.onHeld(text(key) as string, lock);
+        openClients.onHeld(text(key) as string, lock);
       },
     }),
     operation,
@@ -262,7 +262,7 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
         key: utf8Encode(key.replace("!", "")),
         shouldNotExist: key.startsWith("!"),
       }));
-      return await clock.run(opened.locks.lock(targets, {
+      return await clock.run(openClients.locks.lock(targets, {
         waitMs: 0,
         returnsValues: false,
         checksExistence: true,
@@ -278,5 +278,5 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
       return client.bodies("KvTxnHeartBeat").slice(before).map(({ primaryLock }) => text(primaryLock));
     },
   };
-  return opened;
+  return openClients;
 }

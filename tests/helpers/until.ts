@@ -3,12 +3,12 @@
 /** Polls until the condition holds, and rejects after `limitMs`. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
-  what: string,
-  limitMs: number = 30_000,
+  description: string,
+  timeoutMs: number = 30_000,
 ): Promise<void> {
-  const end = performance.now() + limitMs;
+  const end = performance.now() + timeoutMs;
   while (!await condition()) {
-    if (performance.now() > end) throw new Error(`Timed out after ${limitMs} ms: ${what}`);
+    if (performance.now() > end) throw new Error(`Timed out after ${timeoutMs} ms: ${description}`);
     await new Promise((resolve) => setTimeout(resolve, 2));
   }
 }

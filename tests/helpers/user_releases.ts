@@ -38,13 +38,14 @@ export const UPGRADES = [(user: User): User => ({ role: "member", ...user })];
 /** Every stored index entry as "index value owner", sorted. It does not use the collection's code. */
 export async function storedEntries(view: Reader): Promise<string[]> {
   const entries = await view.sub("index/user/", { key: codec.tuple() }).scan({}).toArray();
-  return entries.map(({ key: [index, item, own], value }) =>
-    `${index} ${item} ${codec.utf8.decode(own as Uint8Array | undefined ?? value.subarray(1))}`
+  return entries.map(({ key: [index, item, primaryKey], value }) =>
+    `${index} ${item} ${codec.utf8.decode(primaryKey as Uint8Array | undefined ?? value.subarray(1))}`
   ).sort();
 }
 
 /** The entries that a record should have, in the form of `storedEntries()`. */
 export function entriesOf(key: string, user: User): string[] {
   return Object.entries({ ...INDEXES, ...UNIQUE })
-    .flatMap(([index, of]) => of(user) === undefined ? [] : [`${index} ${of(user)} ${key}`]).sort();
+    .flatMap(([index, extract]) => extract(user) === undefined ? [] : [`${index} ${extract(user)} ${key}`])
+    .sort();
 }

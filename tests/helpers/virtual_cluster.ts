@@ -23,8 +23,8 @@ export async function startVirtualCluster(
 ): Promise<VirtualCluster> {
   const cluster = await Playground.start({ stores: 3, seed: 1, clock, ...options });
   const clients: Client[] = [];
-  const open = async (own: ConnectOptions = {}): Promise<Client> => {
-    const client = await clock.run(connect(cluster, own));
+  const open = async (overrides: ConnectOptions = {}): Promise<Client> => {
+    const client = await clock.run(connect(cluster, overrides));
     clients.push(client);
     return client;
   };
@@ -53,7 +53,7 @@ export async function withVirtualCluster(
 export interface AdapterFixture extends VirtualCluster {
   readonly warnings: string[];
   /** Counts the TSO and store requests that `work` sends. */
-  cost(work: () => Promise<unknown>): Promise<[timestamps: number, storeRequests: number]>;
+  countRpcs(work: () => Promise<unknown>): Promise<[timestamps: number, storeRequests: number]>;
 }
 
 /** Runs a test of an adapter or collection in virtual time, on one store. */
@@ -73,12 +73,12 @@ export async function withAdapterFixture(
       if (event.type === "rpc" && event.method.startsWith("Kv")) requests++;
     },
   });
-  const cost: AdapterFixture["cost"] = async (work) => {
+  const countRpcs: AdapterFixture["countRpcs"] = async (work) => {
     [timestamps, requests] = [0, 0];
     await work();
     return [timestamps, requests];
   };
-  await clock.run(body({ ...base, warnings, cost }), 3_600_000);
+  await clock.run(body({ ...base, warnings, countRpcs }), 3_600_000);
 }
 
 // Preload modules that the client imports lazily: virtual time must not advance during an import.
@@ -95,10 +95,10 @@ export async function inVirtualTime(
 ): Promise<void> {
   const clock = new ManualClock(startMs);
   const warnings: string[] = [];
-  const recording: ConnectOptions = {
+  const recordingOptions: ConnectOptions = {
     observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
   };
-  await using base = await startVirtualCluster({ dataMode: "txn", ...options, clock }, recording);
-  const open = (overrides?: ConnectOptions) => base.open({ ...recording, ...overrides });
+  await using base = await startVirtualCluster({ dataMode: "txn", ...options, clock }, recordingOptions);
+  const open = (overrides?: ConnectOptions) => base.open({ ...recordingOptions, ...overrides });
   await clock.run(body({ ...base, warnings, open }), 600_000);
 }

@@ -17,7 +17,7 @@ import type { Listener, ServerCall, Service } from "../../src/rpc/server.ts";
 import type { Endpoint, WireOptions, WireStatus, WireStream } from "../../src/rpc/transport.ts";
 import { socketDialer, usesConnectNode, usesEdgeTransport } from "./transports.ts";
 
-const keeper = usesConnectNode ? await loadSessionManagerFactory() : undefined;
+const sessionManagerFactory = usesConnectNode ? await loadSessionManagerFactory() : undefined;
 
 /** Runs a test with a transport and asserts that no connection, stream or socket leaks. */
 export async function withTransport(
@@ -26,7 +26,7 @@ export async function withTransport(
 ): Promise<void> {
   const transport = usesEdgeTransport
     ? createStreamTransport(socketDialer, options)
-    : createHttp2Transport(options, keeper);
+    : createHttp2Transport(options, sessionManagerFactory);
   try {
     await body(transport);
   } finally {
@@ -45,8 +45,9 @@ export async function withListener(
   options: ListenOptions,
   body: (listener: Listener) => Promise<void>,
 ): Promise<void> {
-  const ofTest: Service = (call) => call.path === "/grpc.health.v1.Health/Check" ? undefined : service(call);
-  const listener = await listenHttp2(usesConnectNode ? ofTest : service, options);
+  const withoutHealthCheck: Service = (call) =>
+    call.path === "/grpc.health.v1.Health/Check" ? undefined : service(call);
+  const listener = await listenHttp2(usesConnectNode ? withoutHealthCheck : service, options);
   try {
     await body(listener);
   } finally {
@@ -77,7 +78,7 @@ export function store(address: string, lane: number = 0): Endpoint {
 }
 
 /** Call options with a timeout of `ms`. */
-export function within(ms: number = 20_000, signal?: AbortSignal): WireOptions {
+export function wireOptions(ms: number = 20_000, signal?: AbortSignal): WireOptions {
   return { deadline: Deadline.after(systemClock, ms, signal) };
 }
 
@@ -93,7 +94,7 @@ export async function failureOf(promise: Promise<unknown>): Promise<RpcError> {
 }
 
 /** A stream and the messages it has received. */
-export interface Collected {
+export interface CollectedStream {
   readonly stream: WireStream;
   readonly messages: Uint8Array[];
   readonly closed: Promise<WireStatus>;
@@ -105,8 +106,8 @@ export function collect(
   transport: Http2Transport,
   endpoint: Endpoint,
   path: string,
-  options: WireOptions = within(),
-): Collected {
+  options: WireOptions = wireOptions(),
+): CollectedStream {
   const messages: Uint8Array[] = [];
   let drains = 0;
   let onClose: (status: WireStatus) => void = () => {};

@@ -10,18 +10,18 @@ const CALLS = 1_000;
 const CONCURRENCY = 20;
 
 async function survivingBytes(call: (index: number) => Promise<unknown>): Promise<number> {
-  const some = (index: number): Promise<unknown> =>
+  const runBatch = (index: number): Promise<unknown> =>
     Promise.all(Array.from({ length: CONCURRENCY }, (_, i) => call(index + i)));
-  const many = async (): Promise<void> => {
-    for (let index = 0; index < CALLS; index += CONCURRENCY) await some(index);
+  const runAllBatches = async (): Promise<void> => {
+    for (let index = 0; index < CALLS; index += CONCURRENCY) await runBatch(index);
   };
-  await many();
+  await runAllBatches();
   // Objects of calls in flight during a full GC are promoted to the old generation.
-  const old = some(0);
+  const inFlightBatch = runBatch(0);
   fullGc();
-  await old;
+  await inFlightBatch;
   const before = process.memoryUsage().heapUsed;
-  await many();
+  await runAllBatches();
   minorGc();
   return Math.round((process.memoryUsage().heapUsed - before) / CALLS);
 }
@@ -49,9 +49,9 @@ await client.raw.batchPut(rows);
 await client.transaction((txn) => {
   for (const [key, value] of rows) txn.put(key, value);
 });
-const left: Record<string, number> = {};
+const retainedBytes: Record<string, number> = {};
 for (const [name, call] of Object.entries(CASES)) {
-  left[name] = await survivingBytes((index) => call(client, index));
+  retainedBytes[name] = await survivingBytes((index) => call(client, index));
 }
-console.log(JSON.stringify(left));
+console.log(JSON.stringify(retainedBytes));
 await client.close();

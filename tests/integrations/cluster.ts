@@ -22,26 +22,26 @@ const {
 } = process.env;
 
 /** Returns a skip reason if the servers of `TIKV_SERVER_PROFILE` lack the capability, otherwise false. */
-export function lacks(what: Capability): string | false {
-  const reason = addresses === "" ? undefined : SERVER_PROFILES[profile]?.[what];
-  return reason !== undefined && `the cluster lacks "${what}": ${reason}`;
+export function lacks(capability: Capability): string | false {
+  const reason = addresses === "" ? undefined : SERVER_PROFILES[profile]?.[capability];
+  return reason !== undefined && `the cluster lacks "${capability}": ${reason}`;
 }
 
 export async function openCluster(): Promise<SuiteCluster> {
-  const own = addresses === "" ? await Playground.start() : undefined;
-  const client = own === undefined
+  const playground = addresses === "" ? await Playground.start() : undefined;
+  const client = playground === undefined
     ? await connect(
       addresses.split(","),
       version === "2" || version === "v2" ? { apiVersion: 2 } : { dataMode: "txn" },
     )
-    : await connect(own, { timeoutMs: 60_000, attemptTimeoutMs: 30_000, pdTimeoutMs: 30_000 });
+    : await connect(playground, { timeoutMs: 60_000, attemptTimeoutMs: 30_000, pdTimeoutMs: 30_000 });
   if (lacks("memory-locks") !== false) forceTwoPhaseCommit(client);
   return {
     client,
     prefix: `t${Date.now().toString(36)}/`,
     close: async () => {
       await client.close();
-      await own?.close();
+      await playground?.close();
     },
   };
 }

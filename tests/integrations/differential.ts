@@ -23,33 +23,33 @@ let runs = 0;
 /** Registers a differential test. */
 export function differential(name: string, { open, steps, close }: Comparison): void {
   test(`${name} matches its reference store`, async () => {
-    const failing = new Set<string>();
-    const working = new Set<string>();
+    const failedSteps = new Set<string>();
+    const succeededSteps = new Set<string>();
     await forEachSeed(2, async (seed) => {
-      const sides = await open(`run${runs++}/`);
+      const subjects = await open(`run${runs++}/`);
       const random = new SeededRandom(seed);
       try {
         for (let i = 0; i < STEPS; i++) {
           const [stepName, step] = random.pick(Object.entries(steps));
           const stepSeed = random.int(2 ** 31);
           const outcomes: object[] = [];
-          for (const side of sides) {
+          for (const subject of subjects) {
             try {
-              outcomes.push({ value: await step(side, new SeededRandom(stepSeed)) });
-              working.add(stepName);
+              outcomes.push({ value: await step(subject, new SeededRandom(stepSeed)) });
+              succeededSteps.add(stepName);
             } catch (error) {
               outcomes.push({ error: String(error) });
-              failing.add(stepName);
+              failedSteps.add(stepName);
             }
           }
           assert.deepEqual({ [`${i} ${stepName}`]: outcomes[0] }, { [`${i} ${stepName}`]: outcomes[1] });
         }
       } finally {
-        for (const side of sides) await close?.(side);
+        for (const subject of subjects) await close?.(subject);
       }
     });
     assert.deepEqual(
-      [...failing].filter((step) => !working.has(step)),
+      [...failedSteps].filter((step) => !succeededSteps.has(step)),
       [],
       "steps that always throw compare nothing",
     );
@@ -57,7 +57,7 @@ export function differential(name: string, { open, steps, close }: Comparison): 
 }
 
 /** Returns up to four generated items. */
-export function some<T>(random: SeededRandom, make: () => T): T[] {
+export function randomList<T>(random: SeededRandom, make: () => T): T[] {
   return Array.from({ length: random.int(5) }, make);
 }
 

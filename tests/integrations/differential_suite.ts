@@ -11,7 +11,7 @@ import { defineRateLimiter } from "../../src/adapters/rate_limiter.ts";
 import { createUnstorageDriver } from "../../src/adapters/unstorage.ts";
 import type { SeededRandom } from "../../src/testing/mod.ts";
 import { openCluster } from "./cluster.ts";
-import { differential, some, type Untyped } from "./differential.ts";
+import { differential, randomList, type Untyped } from "./differential.ts";
 import { compareKeyv } from "./keyv_differential.ts";
 
 const require = createRequire(`${process.env["PACKAGES"]}/`);
@@ -36,11 +36,11 @@ for (const mount of ["", "a"]) {
     ],
     steps: {
       setItem: (s, r) =>
-        Promise.all([...some(r, () => s.setItem(key(r), value(r), options(r))), s.getItem(key(r))]),
-      setItems: (s, r) => s.setItems(some(r, () => ({ key: key(r), value: value(r) })), options(r)),
+        Promise.all([...randomList(r, () => s.setItem(key(r), value(r), options(r))), s.getItem(key(r))]),
+      setItems: (s, r) => s.setItems(randomList(r, () => ({ key: key(r), value: value(r) })), options(r)),
       setItemRaw: (s, r) => s.setItemRaw(key(r), r.pick([value(r), new Map([[1, 2n]]), undefined])),
       getItem: (s, r) => Promise.all([s.getItem(key(r)), s.getItemRaw(key(r)), s.hasItem(key(r))]),
-      getItems: (s, r) => s.getItems(some(r, () => key(r))),
+      getItems: (s, r) => s.getItems(randomList(r, () => key(r))),
       removeItem: (s, r) => s.removeItem(key(r), { removeMeta: r.pick([true, false]) }),
       setMeta: (s, r) => s.setMeta(key(r), { tag: r.int(9) }),
       // The memory driver has no TTL.
@@ -74,12 +74,12 @@ for (
     limit: r.pick([-1, Infinity, 0, 1, 3]),
   });
   const step =
-    (run: (db: Untyped, r: SeededRandom) => unknown) => (all: Untyped[], r: SeededRandom): unknown =>
-      run(r.pick(all), r);
-  const open = async (one: Untyped, secondDb: Untyped): Promise<Untyped[]> => {
-    const all = [one, secondDb, one.sublevel("sub", encodings)];
-    for (const db of all) await db.open();
-    return all;
+    (run: (db: Untyped, r: SeededRandom) => unknown) => (databases: Untyped[], r: SeededRandom): unknown =>
+      run(r.pick(databases), r);
+  const open = async (firstDb: Untyped, secondDb: Untyped): Promise<Untyped[]> => {
+    const databases = [firstDb, secondDb, firstDb.sublevel("sub", encodings)];
+    for (const db of databases) await db.open();
+    return databases;
   };
   differential(`Level with ${option}`, {
     open: async (id) => {
@@ -91,9 +91,11 @@ for (
       ];
     },
     steps: {
-      put: step((db, r) => Promise.all(some(r, () => db.put(key(r), `v${r.int(99)}`)))),
-      batch: step((db, r) => Promise.all(some(r, () => db.batch(some(r, () => operation(r)))))),
-      get: step((db, r) => Promise.all([db.get(key(r)), db.getMany(some(r, () => key(r))), db.has(key(r))])),
+      put: step((db, r) => Promise.all(randomList(r, () => db.put(key(r), `v${r.int(99)}`)))),
+      batch: step((db, r) => Promise.all(randomList(r, () => db.batch(randomList(r, () => operation(r)))))),
+      get: step((db, r) =>
+        Promise.all([db.get(key(r)), db.getMany(randomList(r, () => key(r))), db.has(key(r))])
+      ),
       clear: step((db, r) => db.clear(range(r))),
       iterate: step((db, r) =>
         Promise.all([
@@ -114,7 +116,7 @@ for (
         return await db.iterator({ snapshot }).all().finally(() => snapshot.close());
       }),
     },
-    close: (all) => Promise.all(all.map((db: Untyped) => db.close())),
+    close: (databases) => Promise.all(databases.map((db: Untyped) => db.close())),
   });
 }
 
@@ -141,7 +143,7 @@ for (const options of [{}, { ttlMs: HOUR_MS, touchAfterMs: 0 }]) {
       new session.MemoryStore(),
     ],
     steps: {
-      write: (s, r) => Promise.all(some(r, () => call(s, r.pick(["set", "touch"]), sid(r), data(r)))),
+      write: (s, r) => Promise.all(randomList(r, () => call(s, r.pick(["set", "touch"]), sid(r), data(r)))),
       request: async (s, r) => {
         const id = sid(r);
         return [await call(s, "get", id), await call(s, "touch", id, data(r)), await call(s, "get", id)];
@@ -151,7 +153,7 @@ for (const options of [{}, { ttlMs: HOUR_MS, touchAfterMs: 0 }]) {
         s,
       ) => [
         await call(s, "length"),
-        Object.values(await call(s, "all")).map((one) => JSON.stringify(one)).sort(),
+        Object.values(await call(s, "all")).map((firstDb) => JSON.stringify(firstDb)).sort(),
       ],
     },
     close: (s) => s.close?.(),
@@ -189,7 +191,7 @@ for (
       // The base class blocks a key with a second write, which would race with concurrent calls.
       burst: (l, r) =>
         Promise.all(
-          some(r, () =>
+          randomList(r, () =>
             outcome(l[r.pick(["reward", hasBlockDuration ? "penalty" : "consume"])](key(r), r.int(3)))),
         ),
       get: (l, r) => outcome(l.get(key(r))),

@@ -31,11 +31,13 @@ interface Context {
 async function run(body: (context: Context) => unknown): Promise<void> {
   let actual = 0;
   let expected: number | undefined;
-  const counting = (value: unknown): Expectation => {
+  const countingExpect = (value: unknown): Expectation => {
     actual++;
     return expect(value);
   };
-  await body({ expect: Object.assign(counting, { assertions: (count: number) => void (expected = count) }) });
+  await body({
+    expect: Object.assign(countingExpect, { assertions: (count: number) => void (expected = count) }),
+  });
   if (expected !== undefined) assert.equal(actual, expected, "wrong number of assertions");
 }
 

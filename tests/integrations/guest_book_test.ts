@@ -62,12 +62,15 @@ test("the guest book lists posted entries, newest first and escaped", async () =
   });
   try {
     let text = "";
-    for (const stream of [server.stdout, server.stderr]) stream.on("data", (part) => text += String(part));
+    for (const stream of [server.stdout, server.stderr]) stream.on("data", (chunk) => text += String(chunk));
     await until(() => /http:\/\/[\d.]+:\d+/.test(text) || server.exitCode !== null, text, 30_000);
     const url = /http:\/\/[\d.]+:\d+/.exec(text)?.[0] ?? "";
     for (const [name, message] of [["Ada", "Hello"], ["Bob", "<script>no</script>"]] as const) {
-      const reply = await fetch(url, { method: "POST", body: new URLSearchParams({ name, text: message }) });
-      assert.match(await reply.text(), new RegExp(`<li><b>${name}</b>`));
+      const response = await fetch(url, {
+        method: "POST",
+        body: new URLSearchParams({ name, text: message }),
+      });
+      assert.match(await response.text(), new RegExp(`<li><b>${name}</b>`));
     }
     const html = await renderInBrowser(url, folder) ?? await (await fetch(url)).text();
     const entries = [...html.matchAll(/<li>(.*?)<\/li>/g)].map((match) => match[1]);

@@ -3,7 +3,7 @@
 import { createKeyvStore } from "../../src/adapters/keyv.ts";
 import type { SeededRandom } from "../../src/testing/mod.ts";
 import type { SuiteCluster } from "./cluster.ts";
-import { differential, some, type Untyped } from "./differential.ts";
+import { differential, randomList, type Untyped } from "./differential.ts";
 
 const KEYS = ["k", "k:2", "x::y", "é/\0", "a"];
 const VALUES = ["", "text", 0, false, null, { deep: [1] }];
@@ -21,13 +21,13 @@ export function compareKeyv(
     value: r.pick(VALUES),
     ttl: r.pick(TTLS),
   });
-  const keys = (r: SeededRandom): string[] => some(r, () => r.pick(KEYS));
+  const keys = (r: SeededRandom): string[] => randomList(r, () => r.pick(KEYS));
   const step =
     (run: (keyv: Untyped, r: SeededRandom) => unknown) =>
-    async (both: Untyped[], r: SeededRandom): Promise<unknown> => [
-      await run(r.pick(both), r),
+    async (instances: Untyped[], r: SeededRandom): Promise<unknown> => [
+      await run(r.pick(instances), r),
       // This also evicts expired entries from the reference, where `delete()` would count them.
-      await Promise.all(both.map((keyv) => keyv.getMany(KEYS))),
+      await Promise.all(instances.map((keyv) => keyv.getMany(KEYS))),
     ];
   differential(`Keyv ${JSON.stringify(variant)}`, {
     open: (id) => {
@@ -39,7 +39,7 @@ export function compareKeyv(
       ];
     },
     steps: {
-      set: step((keyv, r) => Promise.all(some(r, () => keyv.set(...Object.values(entry(r)))))),
+      set: step((keyv, r) => Promise.all(randomList(r, () => keyv.set(...Object.values(entry(r)))))),
       setMany: step((keyv, r) => keyv.setMany([...new Set(keys(r))].map((key) => ({ ...entry(r), key })))),
       get: step((keyv, r) => keyv.get(r.pick(KEYS))),
       has: step((keyv, r) => Promise.all([keyv.has(r.pick(KEYS)), keyv.hasMany(keys(r))])),

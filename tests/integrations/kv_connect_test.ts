@@ -83,8 +83,8 @@ test("tikv serve-kv serves requests and exits cleanly on SIGTERM", async () => {
   const exitCode = new Promise((resolve) => server.once("exit", resolve));
   const url = /^Deno\.openKv\("(.*)"\)$/.exec(await firstLine(server))?.[1] ?? "";
   const headers = { "authorization": "Bearer a-long-secret", "content-type": "application/json" };
-  const reply = await fetch(url, { method: "POST", headers, body: '{"supportedVersions":[3]}' });
-  assert.equal((await reply.json()).version, 3);
+  const response = await fetch(url, { method: "POST", headers, body: '{"supportedVersions":[3]}' });
+  assert.equal((await response.json()).version, 3);
   Deno.kill(server.pid ?? 0, "SIGTERM");
   assert.equal(await exitCode, 0);
 });

@@ -7,7 +7,7 @@ import { serveKv } from "../../src/kv_connect/mod.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
 import { openCluster } from "./cluster.ts";
-import { randomValue, runProgram, show } from "./kv_programs.ts";
+import { format, randomValue, runProgram } from "./kv_programs.ts";
 
 const accessToken = "a-long-secret";
 Deno.env.set("DENO_KV_ACCESS_TOKEN", accessToken);
@@ -30,30 +30,31 @@ await forEachSeed(4, async (seed) => {
 {
   const prefix = `${cluster.prefix}values/`;
   await using server = await serveKv(client, { prefix, accessToken, port: 0 });
-  using native = await Deno.openKv(server.url);
-  using own = openKv(client, { prefix });
+  using nativeKv = await Deno.openKv(server.url);
+  using tikvKv = openKv(client, { prefix });
   const key = await crypto.subtle.generateKey({ name: "HMAC", hash: "SHA-256" }, true, ["sign"]);
   const error = new DOMException("no", "AbortError");
   const random = new SeededRandom(1);
   const value = [key, error, error, ...Array.from({ length: 30 }, () => randomValue(random))];
-  for (const [writer, reader] of [[own, native], [native, own]] as const) {
+  for (const [writer, reader] of [[tikvKv, nativeKv], [nativeKv, tikvKv]] as const) {
     await writer.set(["v"], value);
-    const back = (await reader.get<[CryptoKey]>(["v"])).value;
-    assert.ok(back !== null);
-    assert.equal(show(back), show(value));
+    const readBack = (await reader.get<[CryptoKey]>(["v"])).value;
+    assert.ok(readBack !== null);
+    assert.equal(format(readBack), format(value));
     assert.deepEqual(
-      await crypto.subtle.exportKey("jwk", back[0]),
+      await crypto.subtle.exportKey("jwk", readBack[0]),
       await crypto.subtle.exportKey("jwk", key),
     );
     await writer.set(["v"], new Blob(["hi"]));
     await assert.rejects(reader.get(["v"]));
   }
   assert.ok(
-    own.atomic() instanceof Deno.AtomicOperation && own.list({ prefix: [] }) instanceof Deno.KvListIterator,
+    tikvKv.atomic() instanceof Deno.AtomicOperation &&
+      tikvKv.list({ prefix: [] }) instanceof Deno.KvListIterator,
   );
   assert.ok(
-    own instanceof Deno.Kv && new KvU64(1n) instanceof Deno.KvU64 && new Deno.KvU64(1n) instanceof KvU64,
+    tikvKv instanceof Deno.Kv && new KvU64(1n) instanceof Deno.KvU64 && new Deno.KvU64(1n) instanceof KvU64,
   );
-  assert.equal(Deno.inspect(own.atomic().delete([1])), Deno.inspect(native.atomic().delete([1])));
+  assert.equal(Deno.inspect(tikvKv.atomic().delete([1])), Deno.inspect(nativeKv.atomic().delete([1])));
 }
 await cluster.close();

@@ -7,7 +7,7 @@ import { decodeV8 } from "../../src/kv/v8_read.ts";
 import { encodeV8 } from "../../src/kv/v8_write.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
-import { randomValue, show } from "./kv_programs.ts";
+import { format, randomValue } from "./kv_programs.ts";
 
 test("random programs behave the same on Deno's KV, openKv() and serveKv()", async () => {
   const args = ["run", "-A", "--no-check", "--unstable-kv", import.meta.resolve("./kv_differential.ts")];
@@ -26,7 +26,7 @@ test("encodeV8() and decodeV8() interoperate with V8's serializer on random valu
       const reader = new v8.Deserializer(encodeV8(value));
       reader.readHeader();
       const copies = [reader.readValue(), decodeV8(writer.releaseBuffer()), decodeV8(encodeV8(value))];
-      for (const copy of copies) assert.equal(show(copy), show(value));
+      for (const copy of copies) assert.equal(format(copy), format(value));
     }
     return Promise.resolve();
   });

@@ -6,8 +6,8 @@ import { packKey } from "../../src/kv/key.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
 
 /** A random serializable value, with shared references and cycles. */
-export function randomValue(random: SeededRandom, depth: number = 3, seen: object[] = []): unknown {
-  const child = (): unknown => randomValue(random, depth - 1, seen);
+export function randomValue(random: SeededRandom, depth: number = 3, visited: object[] = []): unknown {
+  const child = (): unknown => randomValue(random, depth - 1, visited);
   const children = (): unknown[] => Array.from({ length: random.int(4) }, child);
   const text = (): string => random.pick(["", "a", "7", "\xe9\0", "\u20ac", "\ud800"]).repeat(random.int(70));
   const buffer = (): ArrayBuffer => Uint8Array.from({ length: 24 }, () => random.int(100)).buffer;
@@ -23,7 +23,7 @@ export function randomValue(random: SeededRandom, depth: number = 3, seen: objec
     () => Object(random.pick([true, 1.5, 2n, "s"])),
     () => Reflect.construct(random.pick(VIEWS), [buffer(), 8, random.int(3)]),
     () => [new Int8Array(new ArrayBuffer(4, { maxByteLength: 9 }), 1, 2)],
-    () => seen.length === 0 ? null : random.pick(seen),
+    () => visited.length === 0 ? null : random.pick(visited),
   ];
   const nodes: (() => unknown)[] = [
     children,
@@ -36,18 +36,18 @@ export function randomValue(random: SeededRandom, depth: number = 3, seen: objec
       }),
     () => {
       const object: Record<string, unknown> = {};
-      seen.push(object);
+      visited.push(object);
       for (const value of children()) object[random.pick(["a", "0", "4294967295", text()])] = value;
       return object;
     },
   ];
   const value = random.pick(depth > 0 && random.int(3) > 0 ? nodes : leaves)();
-  if (typeof value === "object" && value !== null) seen.push(value);
+  if (typeof value === "object" && value !== null) visited.push(value);
   return value;
 }
 
 /** A complete description of a value. */
-export function show(value: unknown): string {
+export function format(value: unknown): string {
   const options = { depth: 20, breakLength: Infinity, iterableLimit: 200, strAbbreviateSize: 200 };
   return Deno.inspect(value, options);
 }
@@ -64,10 +64,12 @@ export async function runProgram(
   const random = new SeededRandom(seed);
   const log: string[] = [];
   const checks: Deno.AtomicCheck[] = [];
-  const rarely = <T>(usual: T, ...odd: unknown[]): T => random.int(25) === 0 ? random.pick(odd) as T : usual;
-  const some = <T>(most: number, make: () => T): T[] => Array.from({ length: random.int(most + 1) }, make);
+  const rarely = <T>(usual: T, ...edgeCases: unknown[]): T =>
+    random.int(25) === 0 ? random.pick(edgeCases) as T : usual;
+  const randomList = <T>(maxLength: number, make: () => T): T[] =>
+    Array.from({ length: random.int(maxLength + 1) }, make);
   const key = (): Deno.KvKey =>
-    rarely([random.pick(["p", "q"]), ...some(2, () => random.pick(PARTS))], [], [null], "p", [
+    rarely([random.pick(["p", "q"]), ...randomList(2, () => random.pick(PARTS))], [], [null], "p", [
       "x".repeat(2_047),
     ]);
   const value = (): unknown =>
@@ -79,29 +81,35 @@ export async function runProgram(
       "x".repeat(65_530 + random.int(2)),
     );
   // Deno keeps the mutations that precede a sum of the wrong type, so only the first mutation may be one.
-  const mutate = (operation: Deno.AtomicOperation, at: Deno.KvKey, index: number = 0): Deno.AtomicOperation =>
+  const mutate = (
+    operation: Deno.AtomicOperation,
+    targetKey: Deno.KvKey,
+    index: number = 0,
+  ): Deno.AtomicOperation =>
     random.pick<() => Deno.AtomicOperation>([
-      () => operation.set(at, value()),
-      () => operation.set(at, value(), { expireIn: rarely(1e9, -1, isRemote ? 1.5 : -1.5, NaN, 1e18) }),
-      () => operation.delete(at),
-      () => operation.set(at, new Deno.KvU64(2n ** 64n - 1n)).sum(at, 5n).min(at, 9n),
+      () => operation.set(targetKey, value()),
+      () =>
+        operation.set(targetKey, value(), { expireIn: rarely(1e9, -1, isRemote ? 1.5 : -1.5, NaN, 1e18) }),
+      () => operation.delete(targetKey),
+      () => operation.set(targetKey, new Deno.KvU64(2n ** 64n - 1n)).sum(targetKey, 5n).min(targetKey, 9n),
       ...index > 0 ? [] : [
-        () => operation[random.pick(["sum", "min", "max"] as const)](at, rarely(3n, -1n, 1)),
+        () => operation[random.pick(["sum", "min", "max"] as const)](targetKey, rarely(3n, -1n, 1)),
         () =>
           operation.mutate(
             {
               type: rarely("sum", "add", isRemote ? "delete" : "sum"),
-              key: at,
+              key: targetKey,
               value: random.pick([1, 1n, NaN]),
             } as never,
           ),
       ],
-      () => operation.check({ key: at, versionstamp: rarely(null, "", "A".repeat(20)) }).set(at, 1),
+      () =>
+        operation.check({ key: targetKey, versionstamp: rarely(null, "", "A".repeat(20)) }).set(targetKey, 1),
       () => operation.check(...checks.slice(-2)),
       () =>
         isRemote ? operation : operation.enqueue(1, {
           delay: rarely(1, -1, 3e9),
-          backoffSchedule: rarely(some(5, () => 1), Array(11).fill(1)),
+          backoffSchedule: rarely(randomList(5, () => 1), Array(11).fill(1)),
         }),
     ])();
   const observe = async (call: () => unknown): Promise<unknown> => {
@@ -119,9 +127,12 @@ export async function runProgram(
     delete: () => kv.delete(key()),
     get: () =>
       kv.get(key(), { consistency: rarely("strong", "weak") }).then((entry) => (checks.push(entry), entry)),
-    getMany: () => kv.getMany(some(11, key), { consistency: random.pick(["strong", "eventual"] as const) }),
-    atomic: () => some(4, key).reduce(mutate, kv.atomic()).commit(),
-    fill: () => some(8, key).reduce((operation, at, i) => operation.set(at, i), kv.atomic()).commit(),
+    getMany: () =>
+      kv.getMany(randomList(11, key), { consistency: random.pick(["strong", "eventual"] as const) }),
+    atomic: () => randomList(4, key).reduce(mutate, kv.atomic()).commit(),
+    fill: () =>
+      randomList(8, key).reduce((operation, targetKey, i) => operation.set(targetKey, i), kv.atomic())
+        .commit(),
     large: () => {
       const [count, keyBytes, valueBytes, excess] = random.pick(
         [[1_000, 1, 0, 1], [40, 2_046, 0, 400], [12, 1_000, 61_500, 2]] as const,
@@ -135,13 +146,13 @@ export async function runProgram(
       return operation.commit();
     },
     concurrent: async () => {
-      const at = key();
+      const targetKey = key();
       const results: Promise<unknown>[] = [];
       for (let i = 0; i < 5; i++) {
-        results.push(observe(() => mutate(kv.atomic(), at).delete(["hot"]).commit()));
+        results.push(observe(() => mutate(kv.atomic(), targetKey).delete(["hot"]).commit()));
         if (isRemote) await results[i];
       }
-      return await Promise.all([...results, observe(() => kv.get(at))]);
+      return await Promise.all([...results, observe(() => kv.get(targetKey))]);
     },
     watch: async () => {
       const reader = kv.watch([key(), ["w"], ...rarely([], Array(9).fill([1]))]).getReader();
@@ -171,24 +182,26 @@ export async function runProgram(
       let cursor = rarely("", null, "!");
       for (let page = 0; page < 4 && (page === 0 || cursor !== ""); page++) {
         const list = kv.list(selector, { ...options, cursor });
-        log.push(show([selector, options, await observe(() => list.cursor)]));
+        log.push(format([selector, options, await observe(() => list.cursor)]));
         for await (const _ of list) break;
-        for await (const entry of list) log.push(show([entry, list.cursor]));
-        log.push(show([await list.next(), cursor = list.cursor]));
+        for await (const entry of list) log.push(format([entry, list.cursor]));
+        log.push(format([await list.next(), cursor = list.cursor]));
       }
     },
   };
   for (let i = 0; i < 60; i++) {
     const [name, step] = random.pick(Object.entries(steps));
-    log.push(`${name}: ${show(await observe(step))}`);
+    log.push(`${name}: ${format(await observe(step))}`);
   }
   kv.close();
   for (const call of [() => kv.get([1]), () => kv.delete([1]), () => kv.watch([[1]]), () => kv.close()]) {
-    log.push(`closed: ${show(await observe(call))}`);
+    log.push(`closed: ${format(await observe(call))}`);
   }
   // Versionstamps differ between backends, but their order must not.
-  const stamps = [...new Set(log.join().match(STAMP))].sort();
-  return log.map((line) => line.replace(STAMP, (stamp) => `#${stamps.indexOf(stamp)}`));
+  const versionstamps = [...new Set(log.join().match(VERSIONSTAMP))].sort();
+  return log.map((line) =>
+    line.replace(VERSIONSTAMP, (versionstamp) => `#${versionstamps.indexOf(versionstamp)}`)
+  );
 }
 
 /** Whether a bound equals the prefix, or the bounds are reversed. */
@@ -202,7 +215,7 @@ function isLenient({ prefix, start, end }: Partial<Record<"prefix" | "start" | "
   }
 }
 
-const STAMP = /versionstamp: "\w{20}"/g;
+const VERSIONSTAMP = /versionstamp: "\w{20}"/g;
 const PARTS = ["a", "\ud800", -0, NaN, -(2n ** 70n), true, Uint8Array.of(0, 251, 255, 255)];
 const VIEWS = [
   Uint8Array,

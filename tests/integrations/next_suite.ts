@@ -8,7 +8,7 @@ import { createNextCacheHandler } from "../../src/adapters/next_cache.ts";
 import type { SeededRandom } from "../../src/testing/mod.ts";
 import { until } from "../helpers/until.ts";
 import { openCluster } from "./cluster.ts";
-import { differential, some } from "./differential.ts";
+import { differential, randomList } from "./differential.ts";
 
 const require = createRequire(`${process.env["PACKAGES"]}/`);
 const { createDefaultCacheHandler } = require("next/dist/server/lib/cache-handlers/default");
@@ -21,7 +21,8 @@ const key = (r: SeededRandom): string => r.pick(["a", "ab", "x".repeat(9_000)]);
 // Each tag always gets the same durations, because in the default handler a later update can revive expired
 // entries.
 const DURATIONS = { now: undefined, zero: { expire: 0 }, stale: {}, later: { expire: 86_400 } };
-const tags = (r: SeededRandom): string[] => some(r, () => `${r.pick(Object.keys(DURATIONS))}${r.int(3)}`);
+const tags = (r: SeededRandom): string[] =>
+  randomList(r, () => `${r.pick(Object.keys(DURATIONS))}${r.int(3)}`);
 
 for (const options of [{}, { maxTtlMs: 86_400_000 }]) {
   differential(`the Next.js handler ${JSON.stringify(options)}`, {

@@ -88,18 +88,18 @@ test(
 
 test("the Keyv store also works with Keyv 6", async () => {
   const { default: Keyv } = require("keyv");
-  const [one, two] = ["one", "two"].map((namespace) =>
+  const [firstKeyv, secondKeyv] = ["one", "two"].map((namespace) =>
     new Keyv({ store: createKeyvStore(client, { prefix: `${prefix}keyv/`, sweepEveryMs: 0 }), namespace })
   );
-  await one.set("a", { deep: [1] });
-  await two.set("a", 2);
-  await one.set("b", 1, 1);
-  await until(async () => await one.get("b") === undefined, "it has expired");
-  assert.deepEqual(await one.get("a"), { deep: [1] });
-  assert.deepEqual(await one.get(["a", "x"]), [{ deep: [1] }, undefined]);
-  await one.clear();
-  assert.deepEqual([await one.get("a"), await two.get("a")], [undefined, 2]);
-  assert.deepEqual([await two.delete("a"), await two.delete("a")], [true, false]);
+  await firstKeyv.set("a", { deep: [1] });
+  await secondKeyv.set("a", 2);
+  await firstKeyv.set("b", 1, 1);
+  await until(async () => await firstKeyv.get("b") === undefined, "it has expired");
+  assert.deepEqual(await firstKeyv.get("a"), { deep: [1] });
+  assert.deepEqual(await firstKeyv.get(["a", "x"]), [{ deep: [1] }, undefined]);
+  await firstKeyv.clear();
+  assert.deepEqual([await firstKeyv.get("a"), await secondKeyv.get("a")], [undefined, 2]);
+  assert.deepEqual([await secondKeyv.delete("a"), await secondKeyv.delete("a")], [true, false]);
 });
 
 test("express-session keeps sessions between requests", async () => {
@@ -151,12 +151,12 @@ test("rate-limiter-flexible shares counters between limiter instances", async ()
   // The inherited methods are untyped.
   // deno-lint-ignore no-explicit-any
   const [firstInstance, secondInstance]: any[] = [new Limiter(options), new LimiterFromParts(options)];
-  const all = await Promise.allSettled(
-    [firstInstance, secondInstance, firstInstance, secondInstance, firstInstance].map((one) =>
-      one.consume("ada")
+  const settled = await Promise.allSettled(
+    [firstInstance, secondInstance, firstInstance, secondInstance, firstInstance].map((firstKeyv) =>
+      firstKeyv.consume("ada")
     ),
   );
-  assert.equal(all.filter(({ status }) => status === "fulfilled").length, 3);
+  assert.equal(settled.filter(({ status }) => status === "fulfilled").length, 3);
   const { consumedPoints, remainingPoints, msBeforeNext } = await firstInstance.get("ada");
   assert.deepEqual([consumedPoints, remainingPoints], [5, 0]);
   assert.ok(msBeforeNext > 50_000 && msBeforeNext <= 60_000);
@@ -166,16 +166,16 @@ test("rate-limiter-flexible shares counters between limiter instances", async ()
   await assert.rejects(secondInstance.consume("bob"), { consumedPoints: 5 });
   assert.equal(await firstInstance.delete("ada"), true);
   assert.equal(await secondInstance.get("ada"), null);
-  for (const one of [firstInstance, secondInstance]) await one.close();
+  for (const firstKeyv of [firstInstance, secondInstance]) await firstKeyv.close();
 });
 
 test("a rate limiter with a prefix reads the counters and blocks of releases that ignored the prefix option", async () => {
   const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
   const options = { storeClient: client, points: 3, duration: 3_600, keyPrefix: prefix, sweepEveryMs: 0 };
   await client.transaction((txn) => {
-    const old = legacyEntries("limit/").in(txn);
-    old.put(`${prefix}:ada`, 1, { ttlMs: 3_600_000 });
-    old.put(`${prefix}:eve`, 4);
+    const legacyView = legacyEntries("limit/").in(txn);
+    legacyView.put(`${prefix}:ada`, 1, { ttlMs: 3_600_000 });
+    legacyView.put(`${prefix}:eve`, 4);
   });
   await assert.rejects(new Limiter(options).consume("eve"), { msBeforeNext: -1 });
   const [a, b] = ["a/", "b/"].map((name) => new Limiter({ ...options, prefix: prefix + name }));
@@ -198,7 +198,7 @@ test("a rate limiter with a prefix neither reads nor removes the counters of a l
 });
 
 test("100 concurrent consume() calls on two limiters are coalesced and counted once, even if a response is lost", () =>
-  withAdapterFixture(async ({ client, cluster, cost }) => {
+  withAdapterFixture(async ({ client, cluster, countRpcs }) => {
     const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
     const limiterPair = [0, 1].map(() =>
       new Limiter({ storeClient: client, points: 999, duration: 3_600, sweepEveryMs: 0 })
@@ -212,7 +212,7 @@ test("100 concurrent consume() calls on two limiters are coalesced and counted o
         results.map((_, i) => before + i + 1),
       );
     };
-    assert.deepEqual(await cost(() => burst(0)), [4, 4]);
+    assert.deepEqual(await countRpcs(() => burst(0)), [4, 4]);
     const rule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
     await burst(100);
     rule.remove();
@@ -220,7 +220,7 @@ test("100 concurrent consume() calls on two limiters are coalesced and counted o
   }));
 
 test("a request that does not modify its session costs one read, unless touch() would extend the TTL by at least 1%", () =>
-  withAdapterFixture(async ({ client, cost, sleep }) => {
+  withAdapterFixture(async ({ client, countRpcs, sleep }) => {
     const store: Untyped = new (defineSessionStore(require("express-session")))(client, {
       ttlMs: 100_000,
       sweepEveryMs: 0,
@@ -231,10 +231,10 @@ test("a request that does not modify its session costs one read, unless touch() 
     const session = { cookie: { path: "/" } };
     await call("set", session);
     await sleep(500);
-    assert.deepEqual(await cost(request), [0, 1]);
+    assert.deepEqual(await countRpcs(request), [0, 1]);
     await sleep(2_000);
     assert.deepEqual(
-      await cost(() => Promise.all(Array.from({ length: 100 }, () => call("touch", session)))),
+      await countRpcs(() => Promise.all(Array.from({ length: 100 }, () => call("touch", session)))),
       [3, 3],
     );
     await sleep(99_000);

@@ -11,17 +11,21 @@ import { lacks } from "./cluster.ts";
 interface Suite {
   readonly packages: Readonly<Record<string, string>>;
   /** Extracts the number of passed tests from the output. */
-  readonly passed: RegExp;
-  readonly least: number;
+  readonly passedPattern: RegExp;
+  readonly minPassed: number;
   readonly needs?: Capability;
 }
 
 const SUITES: Readonly<Record<string, Suite>> = {
-  keyv: { packages: { "keyv": "5.6.0", "@keyv/test-suite": "2.1.2" }, passed: /^# pass (\d+)$/m, least: 46 },
+  keyv: {
+    packages: { "keyv": "5.6.0", "@keyv/test-suite": "2.1.2" },
+    passedPattern: /^# pass (\d+)$/m,
+    minPassed: 46,
+  },
   level: {
     packages: { "abstract-level": "3.1.1", "tape": "5.9.0" },
-    passed: /^# pass +(\d+)$/m,
-    least: 4_000,
+    passedPattern: /^# pass +(\d+)$/m,
+    minPassed: 4_000,
     needs: "missing-keys",
   },
   differential: {
@@ -33,11 +37,11 @@ const SUITES: Readonly<Record<string, Suite>> = {
       "rate-limiter-flexible": "11.6.2",
       "unstorage": "1.17.6",
     },
-    passed: /^# pass (\d+)$/m,
-    least: 11,
+    passedPattern: /^# pass (\d+)$/m,
+    minPassed: 11,
     needs: "missing-keys",
   },
-  next: { packages: { "next": "16.5.3" }, passed: /^# pass (\d+)$/m, least: 2 },
+  next: { packages: { "next": "16.5.3" }, passedPattern: /^# pass (\d+)$/m, minPassed: 2 },
   others: {
     packages: {
       "abstract-level": "3.1.1",
@@ -46,12 +50,12 @@ const SUITES: Readonly<Record<string, Suite>> = {
       "rate-limiter-flexible": "11.6.2",
       "unstorage": "1.17.6",
     },
-    passed: /^# pass (\d+)$/m,
-    least: 10,
+    passedPattern: /^# pass (\d+)$/m,
+    minPassed: 10,
   },
 };
 
-for (const [name, { packages, passed, least, needs }] of Object.entries(SUITES)) {
+for (const [name, { packages, passedPattern, minPassed, needs }] of Object.entries(SUITES)) {
   const skipReason = needs !== undefined && lacks(needs);
   if (skipReason !== false) {
     console.log(`not applicable: 1, ${skipReason}`);
@@ -75,6 +79,6 @@ for (const [name, { packages, passed, least, needs }] of Object.entries(SUITES))
     for (const [, reason] of text.matchAll(/^ok .* # SKIP (.*)$/gm)) {
       console.log(`not applicable: 1, ${reason}`);
     }
-    assert.ok(Number(passed.exec(text)?.[1]) >= least, text.slice(-500));
+    assert.ok(Number(passedPattern.exec(text)?.[1]) >= minPassed, text.slice(-500));
   });
 }

@@ -2,7 +2,7 @@
 // The points at which a client can crash during a transaction, with the resulting locks and outcome.
 
 import { fault, type FaultRule } from "../../src/playground/mod.ts";
-import type { SeenLock } from "./our_client.ts";
+import type { ObservedLock } from "./our_client.ts";
 import type { Pair } from "./pair.ts";
 import type { DriverBeginOptions, TxnClientDriver } from "./txn_client.ts";
 
@@ -19,156 +19,156 @@ export interface CrashPoint {
   /** Requests that are executed, but whose responses are dropped. */
   readonly lostResponses?: readonly (readonly [method: string, names: readonly string[]])[];
   /** The locks that remain after the crash. */
-  readonly left: Readonly<Record<string, SeenLock["kind"]>>;
+  readonly remainingLocks: Readonly<Record<string, ObservedLock["kind"]>>;
   /** The value that later readers must see in every key. */
   readonly outcome: "old" | "new";
 }
 
-const ALL = ["a", "m", "t"];
+const ALL_KEYS = ["a", "m", "t"];
 const PUTS = { a: "put", m: "put", t: "put" } as const;
 
 function after(
   name: string,
   fields: Omit<CrashPoint, "name" | "names" | "end"> & Partial<CrashPoint>,
 ): CrashPoint {
-  return { name, names: ALL, end: "commit", ...fields };
+  return { name, names: ALL_KEYS, end: "commit", ...fields };
 }
 
 /** Crash points common to optimistic and pessimistic transactions. */
-function ofBothModes(mode: "optimistic" | "pessimistic"): readonly CrashPoint[] {
+function commonCrashPoints(mode: "optimistic" | "pessimistic"): readonly CrashPoint[] {
   const isPessimistic = mode === "pessimistic";
-  const unwritten = (...names: readonly string[]): CrashPoint["left"] =>
+  const notPrewritten = (...names: readonly string[]): CrashPoint["remainingLocks"] =>
     isPessimistic ? Object.fromEntries(names.map((name) => [name, "pessimistic"])) : {};
   return [
     after(`${mode}, 2PC: only the primary is prewritten`, {
       begin: { mode, commit: "2pc" },
       lostRequests: [["KvPrewrite", ["m", "t"]]],
-      left: { a: "put", ...unwritten("m", "t") },
+      remainingLocks: { a: "put", ...notPrewritten("m", "t") },
       outcome: "old",
     }),
     after(`${mode}, 2PC: only the secondaries are prewritten`, {
       begin: { mode, commit: "2pc" },
       lostRequests: [["KvPrewrite", ["a"]]],
-      left: { ...unwritten("a"), m: "put", t: "put" },
+      remainingLocks: { ...notPrewritten("a"), m: "put", t: "put" },
       outcome: "old",
     }),
     after(`${mode}, 2PC: all keys are prewritten`, {
       begin: { mode, commit: "2pc" },
       lostRequests: [["KvCommit", ["a"]]],
-      left: PUTS,
+      remainingLocks: PUTS,
       outcome: "old",
     }),
     after(`${mode}, 2PC: the primary is committed`, {
       begin: { mode, commit: "2pc" },
       lostRequests: [["KvCommit", ["m", "t"]]],
-      left: { m: "put", t: "put" },
+      remainingLocks: { m: "put", t: "put" },
       outcome: "new",
     }),
     after(`${mode}, 2PC: the primary is committed, its response is lost`, {
       begin: { mode, commit: "2pc" },
       lostResponses: [["KvCommit", ["a"]]],
-      left: { m: "put", t: "put" },
+      remainingLocks: { m: "put", t: "put" },
       outcome: "new",
     }),
     after(`${mode}, async commit: a secondary is missing`, {
       begin: { mode, commit: "async" },
       lostRequests: [["KvPrewrite", ["m"]]],
-      left: { a: "put", ...unwritten("m"), t: "put" },
+      remainingLocks: { a: "put", ...notPrewritten("m"), t: "put" },
       outcome: "old",
     }),
     after(`${mode}, async commit: the primary is missing`, {
       begin: { mode, commit: "async" },
       lostRequests: [["KvPrewrite", ["a"]]],
-      left: { ...unwritten("a"), m: "put", t: "put" },
+      remainingLocks: { ...notPrewritten("a"), m: "put", t: "put" },
       outcome: "old",
     }),
     after(`${mode}, async commit: all keys are prewritten, a response is lost`, {
       begin: { mode, commit: "async" },
       lostResponses: [["KvPrewrite", ["t"]]],
-      left: PUTS,
+      remainingLocks: PUTS,
       outcome: "new",
     }),
     after(`${mode}, async commit: all keys are prewritten, none is committed`, {
       begin: { mode, commit: "async" },
-      lostRequests: [["KvCommit", ALL]],
-      left: PUTS,
+      lostRequests: [["KvCommit", ALL_KEYS]],
+      remainingLocks: PUTS,
       outcome: "new",
     }),
     after(`${mode}, async commit: only the secondaries are committed`, {
       begin: { mode, commit: "async" },
       lostRequests: [["KvCommit", ["a"]]],
-      left: { a: "put" },
+      remainingLocks: { a: "put" },
       outcome: "new",
     }),
     after(`${mode}, async commit: only the primary is committed`, {
       begin: { mode, commit: "async" },
       lostRequests: [["KvCommit", ["m", "t"]]],
-      left: { m: "put", t: "put" },
+      remainingLocks: { m: "put", t: "put" },
       outcome: "new",
     }),
     after(`${mode}, 1PC: the request is lost`, {
       begin: { mode, commit: "1pc" },
       names: ["a"],
       lostRequests: [["KvPrewrite", ["a"]]],
-      left: unwritten("a"),
+      remainingLocks: notPrewritten("a"),
       outcome: "old",
     }),
     after(`${mode}, 1PC: the response is lost`, {
       begin: { mode, commit: "1pc" },
       names: ["a"],
       lostResponses: [["KvPrewrite", ["a"]]],
-      left: {},
+      remainingLocks: {},
       outcome: "new",
     }),
   ];
 }
 
 /** Enough keys for region-wide lock resolution, in two regions. */
-const MANY = Array.from({ length: 60 }, (_, i) => `${i < 30 ? "a" : "m"}${String(i).padStart(2, "0")}`);
-const MANY_PUTS: CrashPoint["left"] = Object.fromEntries(MANY.map((name) => [name, "put"]));
+const MANY_KEYS = Array.from({ length: 60 }, (_, i) => `${i < 30 ? "a" : "m"}${String(i).padStart(2, "0")}`);
+const MANY_PUTS: CrashPoint["remainingLocks"] = Object.fromEntries(MANY_KEYS.map((name) => [name, "put"]));
 
 export const CRASH_POINTS: readonly CrashPoint[] = [
-  ...ofBothModes("optimistic"),
-  ...ofBothModes("pessimistic"),
+  ...commonCrashPoints("optimistic"),
+  ...commonCrashPoints("pessimistic"),
   after("60 keys, 2PC: all keys are prewritten", {
     begin: { commit: "2pc" },
-    names: MANY,
+    names: MANY_KEYS,
     lostRequests: [["KvCommit", ["a00"]]],
-    left: MANY_PUTS,
+    remainingLocks: MANY_PUTS,
     outcome: "old",
   }),
   after("60 keys, 2PC: the region of the primary is committed", {
     begin: { commit: "2pc" },
-    names: MANY,
+    names: MANY_KEYS,
     lostRequests: [["KvCommit", ["m30"]]],
-    left: Object.fromEntries(MANY.filter((name) => name >= "m").map((name) => [name, "put"])),
+    remainingLocks: Object.fromEntries(MANY_KEYS.filter((name) => name >= "m").map((name) => [name, "put"])),
     outcome: "new",
   }),
   after("60 keys, async commit: all keys are prewritten, none is committed", {
     begin: { commit: "async" },
-    names: MANY,
+    names: MANY_KEYS,
     lostRequests: [["KvCommit", ["a00", "m30"]]],
-    left: MANY_PUTS,
+    remainingLocks: MANY_PUTS,
     outcome: "new",
   }),
   after("pessimistic: all keys are locked", {
     begin: { mode: "pessimistic" },
     end: "none",
-    left: { a: "pessimistic", m: "pessimistic", t: "pessimistic" },
+    remainingLocks: { a: "pessimistic", m: "pessimistic", t: "pessimistic" },
     outcome: "old",
   }),
   after("pessimistic: only the primary is locked", {
     begin: { mode: "pessimistic" },
     end: "none",
     lostRequests: [["KvPessimisticLock", ["m", "t"]]],
-    left: { a: "pessimistic" },
+    remainingLocks: { a: "pessimistic" },
     outcome: "old",
   }),
   after("pessimistic: only the primary's lock is rolled back", {
     begin: { mode: "pessimistic" },
     end: "rollback",
     lostRequests: [["KVPessimisticRollback", ["m", "t"]]],
-    left: { m: "pessimistic", t: "pessimistic" },
+    remainingLocks: { m: "pessimistic", t: "pessimistic" },
     outcome: "old",
   }),
 ];
@@ -180,9 +180,9 @@ export function abandon(
   { key, pair }: { key(name: string): string; readonly pair: Pair },
 ): { readonly rules: readonly FaultRule[] } {
   const rules = [[lostRequests, fault.dropRequest()] as const, [lostResponses, fault.dropResponse()] as const]
-    .flatMap(([which, effect]) =>
-      which.flatMap(([method, hit]) =>
-        hit.map((name) => {
+    .flatMap(([lostMessages, effect]) =>
+      lostMessages.flatMap(([method, keyNames]) =>
+        keyNames.map((name) => {
           // Prewrites of secondaries also carry the primary key, so match on the region too.
           return pair.cluster.faults.add(
             { method, key: key(name), regionId: pair.regionOf(key(name)) },

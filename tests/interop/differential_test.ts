@@ -15,7 +15,7 @@ import { assertSameResults, type CallResult, type ClusterChanges, runWorkload } 
 type Api = "v1" | "v1ttl" | "v2";
 
 const CALLS = 300;
-const LIMIT_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 const API_VERSIONS: Readonly<Record<Api, ApiVersion>> = { v1: 1, v1ttl: "v1ttl", v2: 2 };
 
 const seedOverride = process.env["TIKV_SEED"];
@@ -30,7 +30,7 @@ if (program.state === "absent") {
   for (const api of ["v1", "v1ttl", "v2"] as const) {
     for (const seed of seeds) {
       const name = `both clients return the same raw results, seed ${seed} (${api})`;
-      test(name, { timeout: LIMIT_MS }, async () => {
+      test(name, { timeout: TIMEOUT_MS }, async () => {
         const [goResults, ourResults] = await Promise.all([
           runWithClientGo(program.path, api, seed),
           runWithThisClient(api, seed),
@@ -43,7 +43,7 @@ if (program.state === "absent") {
     for (const seed of seeds) {
       test(
         `both clients return the same raw results on a real cluster, seed ${seed}`,
-        { timeout: LIMIT_MS },
+        { timeout: TIMEOUT_MS },
         async () => {
           const [goResults, ourResults] = await runOnRealCluster(program.path, servers, seed);
           assertSameResults(goResults, ourResults, { seed, calls: CALLS, file: "differential_test.ts" });
@@ -70,7 +70,7 @@ async function goHistory(
 ): Promise<CallResult[]> {
   const actions = cluster === undefined ? {} : clusterActions(cluster);
   const workloadArgs = ["workload", ...args, "--seed", String(seed), "--calls", String(CALLS)];
-  const { lines, stderr } = await runGoSession(path, workloadArgs, { actions, limitMs: LIMIT_MS });
+  const { lines, stderr } = await runGoSession(path, workloadArgs, { actions, timeoutMs: TIMEOUT_MS });
   const last = lines.at(-1);
   assert.equal(last?.["ok"], true, `client-go did not finish: ${JSON.stringify(last)} ${stderr}`);
   return lines.slice(0, -1) as unknown as CallResult[];

@@ -5,16 +5,16 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import {
-  type Committed,
+  type CommitResult,
   type DriverBeginOptions,
   DriverError,
   type DriverLockOptions,
   type DriverScanOptions,
   type Entries,
-  type Found,
   type SnapshotDriver,
   type TxnClientDriver,
   type TxnDriver,
+  type ValueMap,
 } from "./txn_client.ts";
 
 export interface GoClientOptions {
@@ -28,7 +28,7 @@ export interface GoClientOptions {
 /** Selects client-go's Start, Retry, Cancel or DoneAggressiveLocking. */
 export type FairStep = "start" | "retry" | "cancel" | "done";
 
-interface Pending {
+interface PendingCall {
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -36,8 +36,8 @@ interface Pending {
 export class GoClient implements TxnClientDriver {
   readonly name = "client-go";
   readonly #child: ChildProcessWithoutNullStreams;
-  readonly #pending = new Map<number, Pending>();
-  readonly #ended: Promise<void>;
+  readonly #pending = new Map<number, PendingCall>();
+  readonly #exited: Promise<void>;
   #stderr = "";
   #calls = 0;
   #txns = 0;
@@ -52,7 +52,7 @@ export class GoClient implements TxnClientDriver {
       if (line["ready"] === true) ready();
       else this.#settle(line);
     });
-    this.#ended = new Promise((resolve) => {
+    this.#exited = new Promise((resolve) => {
       const end = (): void => {
         const error = new Error(`The Go program ended: ${this.#stderr}`);
         for (const { reject } of this.#pending.values()) reject(error);
@@ -71,12 +71,12 @@ export class GoClient implements TxnClientDriver {
     const child = spawn(path, args, { stdio: ["pipe", "pipe", "pipe"] });
     const { promise: ready, resolve } = Promise.withResolvers<void>();
     const client = new GoClient(child, resolve);
-    const failed = client.#ended.then(() => {
+    const startFailure = client.#exited.then(() => {
       throw new Error(`client-go cannot connect: ${client.#stderr}`);
     });
     // Avoids an unhandled rejection when the process exits after a successful start.
-    failed.catch(() => {});
-    await Promise.race([ready, failed]);
+    startFailure.catch(() => {});
+    await Promise.race([ready, startFailure]);
     return client;
   }
 
@@ -109,7 +109,7 @@ export class GoClient implements TxnClientDriver {
   }
 
   snapshot(ts: bigint): SnapshotDriver {
-    return readerOf((op, fields) => {
+    return createSnapshotDriver((op, fields) => {
       return this.call(`snap${op[0]?.toUpperCase()}${op.slice(1)}`, { ...fields, ts: ts.toString() });
     });
   }
@@ -122,7 +122,7 @@ export class GoClient implements TxnClientDriver {
   /** Simulates a crash. */
   async kill(): Promise<void> {
     this.#child.kill("SIGKILL");
-    await this.#ended;
+    await this.#exited;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -152,32 +152,36 @@ export class GoTxn implements TxnDriver {
     this.startTs = startTs;
     this.#client = client;
     this.#name = name;
-    ({ get: this.get, batchGet: this.batchGet, scan: this.scan } = readerOf((op, fields) =>
-      this.#do(op, fields)
+    ({ get: this.get, batchGet: this.batchGet, scan: this.scan } = createSnapshotDriver((op, fields) =>
+      this.#callOp(op, fields)
     ));
   }
 
   async put(key: string, value: string): Promise<void> {
-    await this.#do("put", { keys: [encode(key)], value: encode(value) });
+    await this.#callOp("put", { keys: [encode(key)], value: encode(value) });
   }
 
   async insert(key: string, value: string): Promise<void> {
-    await this.#do("insert", { keys: [encode(key)], value: encode(value) });
+    await this.#callOp("insert", { keys: [encode(key)], value: encode(value) });
   }
 
   async insertLocked(key: string, value: string, options: DriverLockOptions = {}): Promise<void> {
-    await this.#do("insertLocked", { keys: [encode(key)], value: encode(value), ...waitOf(options) });
+    await this.#callOp("insertLocked", {
+      keys: [encode(key)],
+      value: encode(value),
+      ...toWaitOptions(options),
+    });
   }
 
   async delete(key: string): Promise<void> {
-    await this.#do("delete", { keys: [encode(key)] });
+    await this.#callOp("delete", { keys: [encode(key)] });
   }
 
   async assert(key: string, exists: boolean): Promise<void> {
-    await this.#do("assert", { keys: [encode(key)], exists });
+    await this.#callOp("assert", { keys: [encode(key)], exists });
   }
 
-  async lock(keys: readonly string[], options: DriverLockOptions = {}): Promise<Found> {
+  async lock(keys: readonly string[], options: DriverLockOptions = {}): Promise<ValueMap> {
     return (await this.lockFairly(keys, options)).found;
   }
 
@@ -188,41 +192,44 @@ export class GoTxn implements TxnDriver {
   async lockFairly(
     keys: readonly string[],
     options: DriverLockOptions = {},
-  ): Promise<{ readonly found: Found; readonly conflicts: Readonly<Record<string, bigint>> }> {
+  ): Promise<{ readonly found: ValueMap; readonly conflicts: Readonly<Record<string, bigint>> }> {
     const { onlyIfExists } = options;
-    const fields = { keys: keys.map(encode), onlyIfExists, ...waitOf(options) };
-    const locked = await this.#do("lock", fields) as {
-      readonly values: Found;
+    const fields = { keys: keys.map(encode), onlyIfExists, ...toWaitOptions(options) };
+    const locked = await this.#callOp("lock", fields) as {
+      readonly values: ValueMap;
       readonly conflicts?: Readonly<Record<string, string>>;
     };
     const conflicts = Object.entries(locked.conflicts ?? {}).map(([key, ts]) => [decode(key), BigInt(ts)]);
-    return { found: foundOf(locked.values), conflicts: Object.fromEntries(conflicts) };
+    return { found: decodeValues(locked.values), conflicts: Object.fromEntries(conflicts) };
   }
 
   async fair(step: FairStep): Promise<void> {
-    await this.#do("fair", { step });
+    await this.#callOp("fair", { step });
   }
 
   /** Flushes the buffer of a pipelined transaction. */
   async flush(): Promise<void> {
-    await this.#do("flush");
+    await this.#callOp("flush");
   }
 
-  async commit(): Promise<Committed> {
-    const { commitTs, path } = await this.#do("commit") as { commitTs: string; path: Committed["path"] };
+  async commit(): Promise<CommitResult> {
+    const { commitTs, path } = await this.#callOp("commit") as {
+      commitTs: string;
+      path: CommitResult["path"];
+    };
     return { commitTs: BigInt(commitTs), path };
   }
 
   async rollback(): Promise<void> {
-    await this.#do("rollback");
+    await this.#callOp("rollback");
   }
 
-  #do(op: string, fields: Readonly<Record<string, unknown>> = {}): Promise<unknown> {
+  #callOp(op: string, fields: Readonly<Record<string, unknown>> = {}): Promise<unknown> {
     return this.#client.call(op, { txn: this.#name, ...fields });
   }
 }
 
-function readerOf(
+function createSnapshotDriver(
   call: (op: string, fields: Readonly<Record<string, unknown>>) => Promise<unknown>,
 ): SnapshotDriver {
   return {
@@ -230,7 +237,7 @@ function readerOf(
       const value = await call("get", { keys: [encode(key)] });
       return value === null || value === undefined ? undefined : decode(String(value));
     },
-    batchGet: async (keys) => foundOf(await call("batchGet", { keys: keys.map(encode) }) as Found),
+    batchGet: async (keys) => decodeValues(await call("batchGet", { keys: keys.map(encode) }) as ValueMap),
     scan: async ({ start = "", end = "", limit, reverse }: DriverScanOptions = {}): Promise<Entries> => {
       const found = await call("scan", { start: encode(start), end: encode(end), limit, reverse });
       return (found as [string, string][]).map(([key, value]) => [decode(key), decode(value)]);
@@ -239,11 +246,11 @@ function readerOf(
 }
 
 /** JSON cannot encode Infinity, so -1 means no timeout. */
-function waitOf({ waitMs = Infinity }: DriverLockOptions): { readonly waitMs: number } {
+function toWaitOptions({ waitMs = Infinity }: DriverLockOptions): { readonly waitMs: number } {
   return { waitMs: waitMs === Infinity ? -1 : waitMs };
 }
 
-function foundOf(found: Found): Found {
+function decodeValues(found: ValueMap): ValueMap {
   return Object.fromEntries(Object.entries(found).map(([key, value]) => [decode(key), decode(value)]).sort());
 }
 

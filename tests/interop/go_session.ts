@@ -22,7 +22,7 @@ export interface SessionResult {
 export interface SessionOptions {
   readonly actions: Actions;
   /** The program is killed after this timeout. */
-  readonly limitMs: number;
+  readonly timeoutMs: number;
 }
 
 export async function runGoSession(
@@ -32,7 +32,7 @@ export async function runGoSession(
 ): Promise<SessionResult> {
   const child = spawn(path, [...args], {
     stdio: ["pipe", "pipe", "pipe"],
-    timeout: options.limitMs,
+    timeout: options.timeoutMs,
     killSignal: "SIGKILL",
   });
   const exited = new Promise<number | null>((resolve, reject) => {

@@ -23,7 +23,7 @@ interface ClusterConfig {
 /** A keyspace other than DEFAULT. */
 const KEYSPACE = "orders";
 
-const LIMIT_MS = 180_000;
+const TIMEOUT_MS = 180_000;
 
 const CONFIGS: Readonly<Record<string, ClusterConfig>> = {
   "v1": { api: "v1" },
@@ -51,11 +51,11 @@ if (program.state === "absent") {
       if (!apis.includes(api) || only?.test(name) === false) continue;
       test(
         `client-go: ${withoutBrackets(name)} (${configName})`,
-        { timeout: LIMIT_MS },
+        { timeout: TIMEOUT_MS },
         async () => check(await resultOf(configName), name),
       );
     }
-    test(`client-go finishes all cases (${configName})`, { timeout: LIMIT_MS }, async () => {
+    test(`client-go finishes all cases (${configName})`, { timeout: TIMEOUT_MS }, async () => {
       const { lines, stderr } = await resultOf(configName);
       assert.equal(lines.at(-1)?.["done"], true, stderr);
     });
@@ -68,7 +68,7 @@ function withoutBrackets(name: string): string {
 }
 
 async function listCases(path: string): Promise<readonly { readonly name: string; readonly apis: Api[] }[]> {
-  const { lines, stderr } = await runGoSession(path, ["list"], { actions: {}, limitMs: LIMIT_MS });
+  const { lines, stderr } = await runGoSession(path, ["list"], { actions: {}, timeoutMs: TIMEOUT_MS });
   assert.equal(lines.length > 40, true, stderr);
   return lines as unknown as readonly { readonly name: string; readonly apis: Api[] }[];
 }
@@ -99,7 +99,7 @@ async function runSuite(
   if (only !== undefined) args.push("--only", only.source);
   const result = await runGoSession(path, args, {
     actions: clusterActions(cluster, keyspace),
-    limitMs: LIMIT_MS,
+    timeoutMs: TIMEOUT_MS,
   });
   const usedTsoServers = cluster.services.servers().some(({ name }) => cluster.calls.get("Tso", name) > 0);
   assert.equal(usedTsoServers, withServices === true, "whether client-go found the TSO servers");

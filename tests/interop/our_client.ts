@@ -6,16 +6,16 @@ import { Rpc } from "../../src/plan/mod.ts";
 import { connect, TikvError } from "../../mod.ts";
 import type { AnyTikvError, Client, ConnectOptions, Snapshot, Timestamp, Transaction } from "../../mod.ts";
 import {
-  type Committed,
+  type CommitResult,
   type DriverBeginOptions,
   DriverError,
   type DriverLockOptions,
   type DriverScanOptions,
   type Entries,
-  type Found,
   type SnapshotDriver,
   type TxnClientDriver,
   type TxnDriver,
+  type ValueMap,
 } from "./txn_client.ts";
 
 export async function connectOurs(pd: readonly string[], options: ConnectOptions): Promise<OurClient> {
@@ -49,7 +49,7 @@ export class OurClient implements TxnClientDriver {
   }
 
   snapshot(ts: bigint): SnapshotDriver {
-    return readerOf(() => this.client.snapshot({ ts: ts as Timestamp }));
+    return createSnapshotDriver(() => this.client.snapshot({ ts: ts as Timestamp }));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -65,7 +65,9 @@ export class OurTxn implements TxnDriver {
 
   constructor(inner: Transaction) {
     this.inner = inner;
-    ({ get: this.get, batchGet: this.batchGet, scan: this.scan } = readerOf(() => Promise.resolve(inner)));
+    ({ get: this.get, batchGet: this.batchGet, scan: this.scan } = createSnapshotDriver(() =>
+      Promise.resolve(inner)
+    ));
   }
 
   get startTs(): bigint {
@@ -98,11 +100,11 @@ export class OurTxn implements TxnDriver {
   async lock(
     keys: readonly string[],
     { waitMs = Infinity, onlyIfExists = false }: DriverLockOptions = {},
-  ): Promise<Found> {
-    return foundOf(await mapErrors(this.inner.batchGetForUpdate(keys, { waitMs, onlyIfExists })));
+  ): Promise<ValueMap> {
+    return toValueMap(await mapErrors(this.inner.batchGetForUpdate(keys, { waitMs, onlyIfExists })));
   }
 
-  async commit(): Promise<Committed> {
+  async commit(): Promise<CommitResult> {
     const { commitTs = 0n, path } = await mapErrors(this.inner.commit());
     return { commitTs, path };
   }
@@ -112,14 +114,14 @@ export class OurTxn implements TxnDriver {
   }
 }
 
-function readerOf(open: () => Promise<Snapshot | Transaction>): SnapshotDriver {
+function createSnapshotDriver(open: () => Promise<Snapshot | Transaction>): SnapshotDriver {
   return {
     get: async (key: string): Promise<string | undefined> => {
       const value = await mapErrors(open().then((reader) => reader.get(key)));
       return value === undefined ? undefined : TEXT.decode(value);
     },
-    batchGet: async (keys: readonly string[]): Promise<Found> =>
-      foundOf(await mapErrors(open().then((reader) => reader.batchGet(keys)))),
+    batchGet: async (keys: readonly string[]): Promise<ValueMap> =>
+      toValueMap(await mapErrors(open().then((reader) => reader.batchGet(keys)))),
     scan: async (
       { start, end, limit = Infinity, reverse = false }: DriverScanOptions = {},
     ): Promise<Entries> => {
@@ -146,7 +148,7 @@ function detailsOf(error: AnyTikvError): Readonly<Record<string, unknown>> {
   return error.kind === "write-conflict" ? { reason: error.reason } : {};
 }
 
-function foundOf(found: ReadonlyMapLike): Found {
+function toValueMap(found: ReadonlyMapLike): ValueMap {
   return Object.fromEntries([...found].map(([key, value]) => [TEXT.decode(key), TEXT.decode(value)]).sort());
 }
 
@@ -154,7 +156,7 @@ type ReadonlyMapLike = Iterable<readonly [Uint8Array, Uint8Array]>;
 
 const TEXT = new TextDecoder();
 
-export interface SeenLock {
+export interface ObservedLock {
   readonly key: string;
   readonly primary: string;
   readonly kind: "put" | "delete" | "lock" | "pessimistic" | "other";
@@ -163,12 +165,12 @@ export interface SeenLock {
 }
 
 /** Returns every lock in the cluster, sorted by key. */
-export async function locksOf({ client }: OurClient): Promise<readonly SeenLock[]> {
+export async function locksOf({ client }: OurClient): Promise<readonly ObservedLock[]> {
   // ScanLock advances the store's max_ts, so a future timestamp would break later commits.
   const maxVersion = await client.pd.timestamp();
-  const replies = await client.plan(Rpc.kvScanLock, { maxVersion })
+  const responses = await client.plan(Rpc.kvScanLock, { maxVersion })
     .toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run();
-  return replies.flatMap(({ locks }) => locks).map((lock) => ({
+  return responses.flatMap(({ locks }) => locks).map((lock) => ({
     key: TEXT.decode(lock.key),
     primary: TEXT.decode(lock.primaryLock),
     kind: KINDS[lock.lockType] ?? "other",
@@ -177,7 +179,7 @@ export async function locksOf({ client }: OurClient): Promise<readonly SeenLock[
   })).sort((a, b) => a.key < b.key ? -1 : 1);
 }
 
-const KINDS: Readonly<Record<number, SeenLock["kind"]>> = {
+const KINDS: Readonly<Record<number, ObservedLock["kind"]>> = {
   [Op.Put]: "put",
   [Op.Del]: "delete",
   [Op.Lock]: "lock",

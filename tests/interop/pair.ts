@@ -31,18 +31,18 @@ export async function startPair(program: string, options: PairOptions): Promise<
   const { api, withTls = false, splitKeys = [] } = options;
   const keyspace = api === "v2" ? KEYSPACE : undefined;
   const inKeyspace = keyspace === undefined ? {} : { keyspace };
-  const opened: AsyncDisposable[] = [];
-  const use = <T extends AsyncDisposable>(one: T): T => {
-    opened.unshift(one);
-    return one;
+  const resources: AsyncDisposable[] = [];
+  const track = <T extends AsyncDisposable>(resource: T): T => {
+    resources.unshift(resource);
+    return resource;
   };
   const close = async (): Promise<void> => {
-    for (const one of opened.splice(0)) await one[Symbol.asyncDispose]();
+    for (const resource of resources.splice(0)) await resource[Symbol.asyncDispose]();
   };
   try {
     const tls = withTls ? await writeIdentities() : undefined;
-    if (tls !== undefined) use(tls);
-    const cluster = use(
+    if (tls !== undefined) track(tls);
+    const cluster = track(
       await Playground.start({
         stores: 3,
         apiVersion: api,
@@ -60,10 +60,10 @@ export async function startPair(program: string, options: PairOptions): Promise<
       ...inKeyspace,
     } as const;
     const openOurs = async (interceptors: readonly Interceptor[] = []): Promise<OurClient> => {
-      return use(await connectOurs(pd, { ...clientOptions, interceptors }));
+      return track(await connectOurs(pd, { ...clientOptions, interceptors }));
     };
     const startGo = async (): Promise<GoClient> => {
-      return use(await GoClient.start(program, { pd, api, tls: tls?.folder, ...inKeyspace }));
+      return track(await GoClient.start(program, { pd, api, tls: tls?.folder, ...inKeyspace }));
     };
     const [go, ours] = await Promise.all([startGo(), openOurs()]);
     return {

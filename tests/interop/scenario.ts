@@ -10,8 +10,8 @@ import { contentOf, type DriverScanOptions, type Entries, type TxnClientDriver }
 export const REGION_STARTS = ["m", "t"];
 
 export interface ScenarioContext {
-  readonly one: TxnClientDriver;
-  readonly other: TxnClientDriver;
+  readonly client1: TxnClientDriver;
+  readonly client2: TxnClientDriver;
   readonly pair: Pair;
   /** Prepends the scenario's prefix. */
   key(name: string): string;
@@ -36,12 +36,12 @@ export async function write(
 
 /** Asserts that both clients read exactly these values. Keys are given without the prefix. */
 export async function assertContent(
-  { one, other, range, key }: ScenarioContext,
+  { client1, client2, range, key }: ScenarioContext,
   values: Readonly<Record<string, string>>,
 ): Promise<void> {
   const expected: Entries = Object.entries(values).map(([name, value]) => [key(name), value] as const)
     .sort(([a], [b]) => a < b ? -1 : 1);
-  for (const client of [one, other]) {
+  for (const client of [client1, client2]) {
     assert.deepEqual(await contentOf(client, range), expected, `what ${client.name} reads`);
   }
 }

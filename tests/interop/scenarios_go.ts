@@ -8,7 +8,7 @@ import { contentOf, errorKindOf } from "./txn_client.ts";
 import type { GoTxn } from "./go_client.ts";
 
 /** client-go waits with fair locking for this client's lock, and acquires it despite the newer version. */
-async function lockOverNewer(context: ScenarioContext): Promise<GoTxn> {
+async function lockWithConflict(context: ScenarioContext): Promise<GoTxn> {
   const { pair: { go, ours }, key } = context;
   await write(ours, { [key("a")]: "old" });
   const holder = await ours.begin({ mode: "pessimistic" });
@@ -16,11 +16,14 @@ async function lockOverNewer(context: ScenarioContext): Promise<GoTxn> {
   await holder.put(key("a"), "holder");
   const txn = await go.begin({ mode: "pessimistic" });
   await txn.fair("start");
-  let locking: ReturnType<GoTxn["lockFairly"]> | undefined;
-  await whenCalled(context, "KvPessimisticLock", () => locking = txn.lockFairly([key("a")]));
+  let lockPromise: ReturnType<GoTxn["lockFairly"]> | undefined;
+  await whenCalled(context, "KvPessimisticLock", () => lockPromise = txn.lockFairly([key("a")]));
   const { commitTs } = await holder.commit();
   // The waiter wakes up holding the lock, with the conflicting commit timestamp.
-  assert.deepEqual(await locking, { found: { [key("a")]: "holder" }, conflicts: { [key("a")]: commitTs } });
+  assert.deepEqual(await lockPromise, {
+    found: { [key("a")]: "holder" },
+    conflicts: { [key("a")]: commitTs },
+  });
   return txn;
 }
 
@@ -29,11 +32,11 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
     name: "fair locking: a lock acquired with a conflict is kept when the statement is retried",
     run: async (context) => {
       const { pair, key } = context;
-      const txn = await lockOverNewer(context);
+      const txn = await lockWithConflict(context);
       await txn.fair("retry");
       const before = pair.cluster.calls.get("KvPessimisticLock");
-      const again = await txn.lockFairly([key("a")]);
-      assert.deepEqual(again, { found: { [key("a")]: "holder" }, conflicts: {} });
+      const secondLock = await txn.lockFairly([key("a")]);
+      assert.deepEqual(secondLock, { found: { [key("a")]: "holder" }, conflicts: {} });
       assert.equal(pair.cluster.calls.get("KvPessimisticLock"), before, "the lock is there already");
       await txn.fair("done");
       await txn.put(key("a"), "fair");
@@ -45,23 +48,23 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
     name: "fair locking: locks are released if the retry does not need them or the statement is canceled",
     run: async (context) => {
       const { pair: { ours }, key } = context;
-      const txn = await lockOverNewer(context);
+      const txn = await lockWithConflict(context);
       await txn.fair("retry");
       await txn.lockFairly([key("m")]);
       await txn.fair("done");
-      const isFree = async (name: string): Promise<boolean> => {
+      const isUnlocked = async (name: string): Promise<boolean> => {
         const probe = await ours.begin({ mode: "pessimistic" });
         const kind = await errorKindOf(probe.lock([key(name)], { waitMs: 0 }));
         await probe.rollback();
         return kind === "none";
       };
-      await until(() => isFree("a"), "the lock that was not needed again is released");
-      assert.equal(await isFree("m"), false);
+      await until(() => isUnlocked("a"), "the lock that was not needed again is released");
+      assert.equal(await isUnlocked("m"), false);
       await txn.fair("start");
       await txn.lockFairly([key("a")]);
-      assert.equal(await isFree("a"), false);
+      assert.equal(await isUnlocked("a"), false);
       await txn.fair("cancel");
-      await until(() => isFree("a"), "the cancelled lock is released");
+      await until(() => isUnlocked("a"), "the cancelled lock is released");
       await txn.put(key("m"), "fair");
       await txn.commit();
       await assertContent(context, { a: "holder", m: "fair" });
@@ -71,7 +74,7 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
     name: "fair locking: commit fails if the lock was lost and another transaction wrote the key",
     run: async (context) => {
       const { pair, key } = context;
-      const txn = await lockOverNewer(context);
+      const txn = await lockWithConflict(context);
       await txn.fair("retry");
       await txn.lockFairly([key("a")]);
       await txn.fair("done");
@@ -102,8 +105,8 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
       assert.equal(await txn.get(key("a")), "second");
       assert.equal(await txn.get(key("m")), undefined);
       assert.equal(await txn.get(key("t")), "old");
-      const old = ["a", "m", "t"].map((name) => [key(name), "old"]);
-      assert.deepEqual(await contentOf(ours, range), old, "before the commit");
+      const oldEntries = ["a", "m", "t"].map((name) => [key(name), "old"]);
+      assert.deepEqual(await contentOf(ours, range), oldEntries, "before the commit");
       await txn.put(key("u"), "third");
       assert.equal((await txn.commit()).path, "2pc");
       await assertContent(context, { a: "second", b: "second", t: "old", u: "third" });
@@ -128,15 +131,15 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
     run: async (context) => {
       const { pair: { go, ours }, key } = context;
       await write(ours, { [key("a")]: "old" });
-      const inserting = await go.begin({ pipelined: true });
-      await inserting.insert(key("a"), "new");
-      assert.equal(await errorKindOf(inserting.flush()), "key-exists");
-      await inserting.rollback();
-      const late = await go.begin({ pipelined: true });
+      const insertTxn = await go.begin({ pipelined: true });
+      await insertTxn.insert(key("a"), "new");
+      assert.equal(await errorKindOf(insertTxn.flush()), "key-exists");
+      await insertTxn.rollback();
+      const lateTxn = await go.begin({ pipelined: true });
       await write(ours, { [key("a")]: "newer" });
-      await late.put(key("a"), "late");
-      assert.equal(await errorKindOf(late.flush()), "write-conflict");
-      await late.rollback();
+      await lateTxn.put(key("a"), "late");
+      assert.equal(await errorKindOf(lateTxn.flush()), "write-conflict");
+      await lateTxn.rollback();
       await assertContent(context, { a: "newer" });
     },
   },
@@ -147,17 +150,21 @@ export const LAST_SCENARIO: Scenario = {
   name: "both clients reject reads below the GC safe point",
   run: async (context) => {
     const { pair, key } = context;
-    const old = await write(pair.ours, { [key("a")]: "old" });
+    const oldEntries = await write(pair.ours, { [key("a")]: "old" });
     const ts = await write(pair.go, { [key("a")]: "new" });
-    assert.equal(await pair.go.snapshot(old).get(key("a")), "old");
+    assert.equal(await pair.go.snapshot(oldEntries).get(key("a")), "old");
     assert.equal(await pair.go.collectGarbage(ts), ts);
     // Clients cache the safe point, so refresh client-go's and connect a new client.
     await pair.go.call("safePoint");
-    const fresh = await pair.connectOurs();
-    for (const client of [pair.go, fresh]) {
-      assert.equal(await errorKindOf(client.snapshot(old).get(key("a"))), "snapshot-too-old", client.name);
+    const newClient = await pair.connectOurs();
+    for (const client of [pair.go, newClient]) {
       assert.equal(
-        await errorKindOf(client.snapshot(old).scan(context.range)),
+        await errorKindOf(client.snapshot(oldEntries).get(key("a"))),
+        "snapshot-too-old",
+        client.name,
+      );
+      assert.equal(
+        await errorKindOf(client.snapshot(oldEntries).scan(context.range)),
         "snapshot-too-old",
         client.name,
       );

@@ -29,14 +29,14 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   ...(["2pc", "async", "1pc"] as const).map((commit): Scenario => ({
     name: `the other client reads a pessimistic transaction committed with "${commit}"`,
     run: async (context) => {
-      const { one, other, key, range } = context;
-      await write(other, { [key("a")]: "old" });
-      const txn = await one.begin({ mode: "pessimistic", commit });
+      const { client1, client2, key, range } = context;
+      await write(client2, { [key("a")]: "old" });
+      const txn = await client1.begin({ mode: "pessimistic", commit });
       const names = commit === "1pc" ? ["a", "b"] : ["a", "m", "t"];
       assert.deepEqual(await txn.lock(names.map(key)), { [key("a")]: "old" });
       for (const name of names) await txn.put(key(name), "new");
       // Pessimistic locks do not block readers.
-      assert.deepEqual(await other.snapshot(await other.timestamp()).scan(range), [[key("a"), "old"]]);
+      assert.deepEqual(await client2.snapshot(await client2.timestamp()).scan(range), [[key("a"), "old"]]);
       assert.equal((await txn.commit()).path, commit);
       await assertContent(context, Object.fromEntries(names.map((name) => [name, "new"])));
     },
@@ -44,16 +44,16 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   {
     name: "locking a held key without waiting or with a short wait fails with lock-wait-timeout",
     run: async (context) => {
-      const { one, other, key } = context;
-      const holder = await one.begin({ mode: "pessimistic" });
+      const { client1, client2, key } = context;
+      const holder = await client1.begin({ mode: "pessimistic" });
       await holder.lock([key("a"), key("m")]);
-      const late = await other.begin({ mode: "pessimistic" });
-      assert.equal(await errorKindOf(late.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
-      assert.equal(await errorKindOf(late.lock([key("m")], { waitMs: 100 })), "lock-wait-timeout");
+      const lateTxn = await client2.begin({ mode: "pessimistic" });
+      assert.equal(await errorKindOf(lateTxn.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
+      assert.equal(await errorKindOf(lateTxn.lock([key("m")], { waitMs: 100 })), "lock-wait-timeout");
       // The transaction remains usable.
-      await late.lock([key("t")], { waitMs: 0 });
-      await late.put(key("t"), "other");
-      await late.commit();
+      await lateTxn.lock([key("t")], { waitMs: 0 });
+      await lateTxn.put(key("t"), "other");
+      await lateTxn.commit();
       await holder.put(key("a"), "holder");
       await holder.commit();
       await assertContent(context, { a: "holder", t: "other" });
@@ -62,46 +62,46 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   {
     name: "a waiter gets the lock and the new value when the holder commits",
     run: async (context) => {
-      const { one, other, pair, key } = context;
-      await write(one, { [key("a")]: "old" });
-      const holder = await one.begin({ mode: "pessimistic" });
+      const { client1, client2, pair, key } = context;
+      await write(client1, { [key("a")]: "old" });
+      const holder = await client1.begin({ mode: "pessimistic" });
       await holder.lock([key("a")]);
       await holder.put(key("a"), "holder");
-      const late = await other.begin({ mode: "pessimistic" });
-      const { locked } = await startWaiting(context, () => late.lock([key("a")]));
+      const lateTxn = await client2.begin({ mode: "pessimistic" });
+      const { locked } = await startWaiting(context, () => lateTxn.lock([key("a")]));
       await holder.commit();
       assert.deepEqual(await locked, { [key("a")]: "holder" });
       // This client reads a locked key at forUpdateTs, and client-go at startTs.
-      assert.equal(await late.get(key("a")), other === pair.ours ? "holder" : "old");
-      await late.put(key("a"), "late");
-      await late.commit();
+      assert.equal(await lateTxn.get(key("a")), client2 === pair.ours ? "holder" : "old");
+      await lateTxn.put(key("a"), "late");
+      await lateTxn.commit();
       await assertContent(context, { a: "late" });
     },
   },
   {
     name: "a waiter gets the lock when the holder rolls back",
     run: async (context) => {
-      const { one, other, key } = context;
-      await write(one, { [key("a")]: "old" });
-      const holder = await one.begin({ mode: "pessimistic" });
+      const { client1, client2, key } = context;
+      await write(client1, { [key("a")]: "old" });
+      const holder = await client1.begin({ mode: "pessimistic" });
       await holder.lock([key("a"), key("m")]);
       await holder.put(key("a"), "holder");
-      const late = await other.begin({ mode: "pessimistic" });
-      const { locked } = await startWaiting(context, () => late.lock([key("a")]));
+      const lateTxn = await client2.begin({ mode: "pessimistic" });
+      const { locked } = await startWaiting(context, () => lateTxn.lock([key("a")]));
       await holder.rollback();
       assert.deepEqual(await locked, { [key("a")]: "old" });
-      await late.put(key("a"), "late");
-      await late.commit();
+      await lateTxn.put(key("a"), "late");
+      await lateTxn.commit();
       await assertContent(context, { a: "late" });
     },
   },
   {
     name: "a deadlock fails one of the two transactions and reports the wait chain",
     run: async (context) => {
-      const { one, other, key } = context;
+      const { client1, client2, key } = context;
       const [first, second] = [
-        await one.begin({ mode: "pessimistic" }),
-        await other.begin({ mode: "pessimistic" }),
+        await client1.begin({ mode: "pessimistic" }),
+        await client2.begin({ mode: "pessimistic" }),
       ];
       await first.lock([key("a")]);
       await second.lock([key("m")]);
@@ -122,10 +122,10 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   {
     name: "locking returns the latest or buffered values, and onlyIfExists skips missing keys",
     run: async (context) => {
-      const { one, other, key } = context;
-      await write(other, { [key("a")]: "1", [key("m")]: "2" });
-      const txn = await one.begin({ mode: "pessimistic" });
-      await write(other, { [key("m")]: "3" });
+      const { client1, client2, key } = context;
+      await write(client2, { [key("a")]: "1", [key("m")]: "2" });
+      const txn = await client1.begin({ mode: "pessimistic" });
+      await write(client2, { [key("m")]: "3" });
       assert.deepEqual(await txn.lock([key("a"), key("b"), key("m")]), { [key("a")]: "1", [key("m")]: "3" });
       await txn.put(key("b"), "own");
       await txn.delete(key("a"));
@@ -135,10 +135,10 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
       });
       assert.deepEqual(await txn.lock([key("s")], { onlyIfExists: true }), {});
       // `onlyIfExists` did not lock the missing key.
-      const free = await other.begin({ mode: "pessimistic" });
-      await free.lock([key("s")], { waitMs: 0 });
-      assert.equal(await errorKindOf(free.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
-      await free.rollback();
+      const unblockedTxn = await client2.begin({ mode: "pessimistic" });
+      await unblockedTxn.lock([key("s")], { waitMs: 0 });
+      assert.equal(await errorKindOf(unblockedTxn.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
+      await unblockedTxn.rollback();
       await txn.commit();
       await assertContent(context, { b: "own", m: "3" });
     },
@@ -146,9 +146,9 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   {
     name: "a locking insert of an existing key fails without aborting the transaction",
     run: async (context) => {
-      const { one, other, key } = context;
-      await write(other, { [key("a")]: "old", [key("m")]: "old" });
-      const txn = await one.begin({ mode: "pessimistic" });
+      const { client1, client2, key } = context;
+      await write(client2, { [key("a")]: "old", [key("m")]: "old" });
+      const txn = await client1.begin({ mode: "pessimistic" });
       assert.equal(await errorKindOf(txn.insertLocked(key("a"), "new")), "key-exists");
       assert.equal(await txn.get(key("a")), "old", "the insert is undone");
       await txn.insertLocked(key("b"), "new");
@@ -163,20 +163,20 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   {
     name: "an optimistic commit waits for a pessimistic lock, and fails only if the holder commits",
     run: async (context) => {
-      const { one, other, key } = context;
+      const { client1, client2, key } = context;
       for (const end of ["commit", "rollback"] as const) {
-        const holder = await one.begin({ mode: "pessimistic" });
+        const holder = await client1.begin({ mode: "pessimistic" });
         await holder.lock([key("a")]);
         await holder.put(key("a"), "holder");
-        const noWait = await other.begin({ failsOnLock: true });
-        await noWait.put(key("a"), "eager");
-        assert.equal(await errorKindOf(noWait.commit()), "write-conflict");
-        const late = await other.begin();
-        await late.put(key("a"), "late");
-        let committing: Promise<string> | undefined;
-        await whenCalled(context, "KvPrewrite", () => committing = errorKindOf(late.commit()));
+        const noWaitTxn = await client2.begin({ failsOnLock: true });
+        await noWaitTxn.put(key("a"), "eager");
+        assert.equal(await errorKindOf(noWaitTxn.commit()), "write-conflict");
+        const lateTxn = await client2.begin();
+        await lateTxn.put(key("a"), "late");
+        let commitPromise: Promise<string> | undefined;
+        await whenCalled(context, "KvPrewrite", () => commitPromise = errorKindOf(lateTxn.commit()));
         await holder[end]();
-        assert.equal(await committing, end === "commit" ? "write-conflict" : "none");
+        assert.equal(await commitPromise, end === "commit" ? "write-conflict" : "none");
         await assertContent(context, { a: end === "commit" ? "holder" : "late" });
       }
     },
@@ -184,13 +184,13 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   {
     name: "lost pessimistic locks abort the commit only if another transaction wrote a key",
     run: async (context) => {
-      const { one, other, pair, key } = context;
+      const { client1, client2, pair, key } = context;
       for (const isWritten of [false, true]) {
-        const txn = await one.begin({ mode: "pessimistic" });
+        const txn = await client1.begin({ mode: "pessimistic" });
         await txn.lock([key("a"), key("m")]);
         for (const name of ["a", "m"]) await txn.put(key(name), `locked ${isWritten}`);
         for (const name of ["a", "m"]) pair.losePessimisticLocks(key(name));
-        if (isWritten) await write(other, { [key("m")]: "between" });
+        if (isWritten) await write(client2, { [key("m")]: "between" });
         assert.equal(await errorKindOf(txn.commit()), isWritten ? "txn-aborted" : "none");
       }
       await assertContent(context, { a: "locked false", m: "between" });
@@ -199,9 +199,9 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
   {
     name: "concurrent increments under locks lose no update",
     run: async (context) => {
-      const { one, other, key } = context;
-      await write(one, { [key("a")]: "0" });
-      await Promise.all([one, other].map(async (client) => {
+      const { client1, client2, key } = context;
+      await write(client1, { [key("a")]: "0" });
+      await Promise.all([client1, client2].map(async (client) => {
         for (let done = 0; done < 10;) {
           const txn = await client.begin({ mode: "pessimistic", commit: "auto" });
           const { [key("a")]: value } = await txn.lock([key("a")]);

@@ -44,15 +44,15 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       const error: unknown = await txn.commit().catch((thrown) => thrown);
       assert.ok(error instanceof UndeterminedError, String(error));
       cluster.jumpTso(30_000);
-      const seen = await go.snapshot(await go.timestamp()).get(key("m"));
-      assert.equal(seen, isExecuted ? "new" : "old");
+      const readValue = await go.snapshot(await go.timestamp()).get(key("m"));
+      assert.equal(readValue, isExecuted ? "new" : "old");
       const status = await error.resolve();
       assert.equal(status.state, isExecuted ? "committed" : "rolled-back");
       if (status.state === "committed") {
         assert.equal(await go.snapshot(status.commitTs).get(key("a")), "new");
         assert.equal(await go.snapshot(status.commitTs - 1n).get(key("a")), "old");
       }
-      await assertContent(context, { a: seen, m: seen });
+      await assertContent(context, { a: readValue, m: readValue });
     },
   })),
   {
@@ -74,12 +74,12 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       txn.delete(key("t"));
       await txn.ready();
       await until(() => cluster.calls.get("KvFlush") >= flushes + 4, "every region is flushed");
-      const old = ["a", "m", "t"].map((name) => [key(name), "old"]);
-      assert.deepEqual(await contentOf(go, range), old, "before the commit");
+      const oldEntries = ["a", "m", "t"].map((name) => [key(name), "old"]);
+      assert.deepEqual(await contentOf(go, range), oldEntries, "before the commit");
       await txn.commit();
       const resolved = cluster.calls.get("KvResolveLock");
-      const seen = await contentOf(go, range).finally(release);
-      assert.deepEqual(seen, [[key("a"), "second"], [key("b"), "second"], [key("m"), "first"]]);
+      const readValue = await contentOf(go, range).finally(release);
+      assert.deepEqual(readValue, [[key("a"), "second"], [key("b"), "second"], [key("m"), "first"]]);
       assert.ok(cluster.calls.get("KvResolveLock") > resolved, "client-go resolved the locks");
       await assertContent(context, { a: "second", b: "second", m: "first" });
     },

@@ -6,7 +6,18 @@ import { type Scenario, write } from "./scenario.ts";
 import { type DriverScanOptions, type Entries, type SnapshotDriver } from "./txn_client.ts";
 
 /** Lengths around the 8-byte groups of the memcomparable encoding, and bytes that resemble its padding. */
-const ODD_NAMES = ["a", "a\0", "a\0\0", "aaaaaaa", "aaaaaaaa", "aaaaaaaa\0", "aaaaaaaaa", "m", "m\x7f", "t"];
+const EDGE_CASE_KEYS = [
+  "a",
+  "a\0",
+  "a\0\0",
+  "aaaaaaa",
+  "aaaaaaaa",
+  "aaaaaaaa\0",
+  "aaaaaaaaa",
+  "m",
+  "m\x7f",
+  "t",
+];
 
 const RANGES: readonly DriverScanOptions[] = [
   {},
@@ -34,16 +45,20 @@ async function assertScans(
   entries: Entries,
   { key, range }: { key(name: string): string; range: Required<Pick<DriverScanOptions, "start" | "end">> },
 ): Promise<void> {
-  for (const wanted of RANGES) {
+  for (const scanRange of RANGES) {
     for (const reverse of [false, true]) {
-      const { start, end } = wanted;
-      const own: DriverScanOptions = {
-        ...wanted,
+      const { start, end } = scanRange;
+      const scanOptions: DriverScanOptions = {
+        ...scanRange,
         reverse,
         start: start === undefined ? range.start : key(start),
         end: end === undefined ? range.end : key(end),
       };
-      assert.deepEqual(await reader.scan(own), expectedOf(entries, own), JSON.stringify(own));
+      assert.deepEqual(
+        await reader.scan(scanOptions),
+        expectedOf(entries, scanOptions),
+        JSON.stringify(scanOptions),
+      );
     }
   }
 }
@@ -52,24 +67,33 @@ export const READ_SCENARIOS: readonly Scenario[] = [
   {
     name: "get, batchGet and scans in both directions find keys of any length, in old and new snapshots",
     run: async (context) => {
-      const { one, other, key } = context;
-      const old = await write(one, Object.fromEntries(ODD_NAMES.map((name) => [key(name), `old ${name}`])));
-      const fresh = ODD_NAMES.filter((_, i) => i % 2 === 0);
-      const removal = await other.begin();
-      for (const name of ODD_NAMES) {
-        if (fresh.includes(name)) await removal.put(key(name), `new ${name}`);
-        else await removal.delete(key(name));
+      const { client1, client2, key } = context;
+      const oldCommitTs = await write(
+        client1,
+        Object.fromEntries(EDGE_CASE_KEYS.map((name) => [key(name), `old ${name}`])),
+      );
+      const rewrittenNames = EDGE_CASE_KEYS.filter((_, i) => i % 2 === 0);
+      const deleteTxn = await client2.begin();
+      for (const name of EDGE_CASE_KEYS) {
+        if (rewrittenNames.includes(name)) await deleteTxn.put(key(name), `new ${name}`);
+        else await deleteTxn.delete(key(name));
       }
-      const { commitTs } = await removal.commit();
-      for (const client of [one, other]) {
-        for (const [ts, names, word] of [[old, ODD_NAMES, "old"], [commitTs, fresh, "new"]] as const) {
+      const { commitTs } = await deleteTxn.commit();
+      for (const client of [client1, client2]) {
+        for (
+          const [ts, names, valuePrefix] of [[oldCommitTs, EDGE_CASE_KEYS, "old"], [
+            commitTs,
+            rewrittenNames,
+            "new",
+          ]] as const
+        ) {
           const reader = client.snapshot(ts);
-          const entries = names.map((name) => [key(name), `${word} ${name}`] as const);
+          const entries = names.map((name) => [key(name), `${valuePrefix} ${name}`] as const);
           await assertScans(reader, entries, context);
-          const all = [...ODD_NAMES, "none"].map(key);
+          const allKeys = [...EDGE_CASE_KEYS, "none"].map(key);
           const sorted = [...entries].sort(([a], [b]) => a < b ? -1 : 1);
-          assert.deepEqual(await reader.batchGet(all), Object.fromEntries(sorted));
-          for (const name of ODD_NAMES) {
+          assert.deepEqual(await reader.batchGet(allKeys), Object.fromEntries(sorted));
+          for (const name of EDGE_CASE_KEYS) {
             assert.equal(await reader.get(key(name)), Object.fromEntries(entries)[key(name)], name);
           }
         }
@@ -79,11 +103,11 @@ export const READ_SCENARIOS: readonly Scenario[] = [
   {
     name: "a transaction reads its own writes merged with its snapshot, in both directions",
     run: async (context) => {
-      const { one, other, key } = context;
-      await write(other, Object.fromEntries(ODD_NAMES.map((name) => [key(name), "old"])));
-      const txn = await one.begin();
-      await write(other, { [key("a")]: "too late", [key("n")]: "too late" });
-      const expected = new Map(ODD_NAMES.map((name) => [name, "old"]));
+      const { client1, client2, key } = context;
+      await write(client2, Object.fromEntries(EDGE_CASE_KEYS.map((name) => [key(name), "old"])));
+      const txn = await client1.begin();
+      await write(client2, { [key("a")]: "too late", [key("n")]: "too late" });
+      const expected = new Map(EDGE_CASE_KEYS.map((name) => [name, "old"]));
       for (const name of ["a\0", "aaaaaaaa", "t"]) {
         await txn.delete(key(name));
         expected.delete(name);
@@ -96,9 +120,9 @@ export const READ_SCENARIOS: readonly Scenario[] = [
         .sort(([a], [b]) => a < b ? -1 : 1);
       await assertScans(txn, entries, context);
       assert.deepEqual(
-        await txn.batchGet([...ODD_NAMES, "q", "n"].map(key)),
+        await txn.batchGet([...EDGE_CASE_KEYS, "q", "n"].map(key)),
         Object.fromEntries(
-          entries.filter(([name]) => [...ODD_NAMES, "q"].map(key).includes(name)),
+          entries.filter(([name]) => [...EDGE_CASE_KEYS, "q"].map(key).includes(name)),
         ),
       );
       await txn.rollback();
@@ -107,15 +131,15 @@ export const READ_SCENARIOS: readonly Scenario[] = [
   {
     name: "multi-page scans in both directions return deleted keys in an earlier snapshot",
     run: async (context) => {
-      const { one, other, key, range } = context;
+      const { client1, client2, key, range } = context;
       const names = Array.from({ length: 700 }, (_, i) => `${"amt"[i % 3]}${String(i).padStart(3, "0")}`)
         .sort();
-      const ts = await write(one, Object.fromEntries(names.map((name) => [key(name), name])));
-      const removal = await one.begin();
-      for (const name of names) await removal.delete(key(name));
-      await removal.commit();
+      const ts = await write(client1, Object.fromEntries(names.map((name) => [key(name), name])));
+      const deleteTxn = await client1.begin();
+      for (const name of names) await deleteTxn.delete(key(name));
+      await deleteTxn.commit();
       const entries = names.map((name) => [key(name), name] as const);
-      for (const client of [one, other]) {
+      for (const client of [client1, client2]) {
         assert.deepEqual(await client.snapshot(ts).scan(range), entries);
         assert.deepEqual(await client.snapshot(ts).scan({ ...range, reverse: true }), entries.toReversed());
         assert.deepEqual(await client.snapshot(ts).scan({ ...range, limit: 333 }), entries.slice(0, 333));

@@ -28,9 +28,9 @@ export interface DriverLockOptions {
 }
 
 export type Entries = readonly (readonly [key: string, value: string])[];
-export type Found = Readonly<Record<string, string>>;
+export type ValueMap = Readonly<Record<string, string>>;
 
-export interface Committed {
+export interface CommitResult {
   /** 0 if there was nothing to commit. */
   readonly commitTs: bigint;
   readonly path: "1pc" | "async" | "2pc" | "none";
@@ -38,7 +38,7 @@ export interface Committed {
 
 export interface SnapshotDriver {
   get(key: string): Promise<string | undefined>;
-  batchGet(keys: readonly string[]): Promise<Found>;
+  batchGet(keys: readonly string[]): Promise<ValueMap>;
   scan(range?: DriverScanOptions): Promise<Entries>;
 }
 
@@ -52,8 +52,8 @@ export interface TxnDriver extends SnapshotDriver {
   delete(key: string): Promise<void>;
   assert(key: string, exists: boolean): Promise<void>;
   /** Locks the keys and returns their values. */
-  lock(keys: readonly string[], options?: DriverLockOptions): Promise<Found>;
-  commit(): Promise<Committed>;
+  lock(keys: readonly string[], options?: DriverLockOptions): Promise<ValueMap>;
+  commit(): Promise<CommitResult>;
   rollback(): Promise<void>;
 }
 

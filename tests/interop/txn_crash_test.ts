@@ -11,11 +11,11 @@ import { abandon, CRASH_POINTS, type CrashPoint } from "./crash_points.ts";
 import { locksOf } from "./our_client.ts";
 import { type Pair, startPair } from "./pair.ts";
 import { write } from "./scenario.ts";
-import { contentOf, errorKindOf, type Found, type TxnClientDriver } from "./txn_client.ts";
+import { contentOf, errorKindOf, type TxnClientDriver, type ValueMap } from "./txn_client.ts";
 
 /** Far shorter than a wait for a live transaction's lock. */
-const ACTION_LIMIT_MS = 10_000;
-const LIMIT_MS = 120_000;
+const ACTION_TIMEOUT_MS = 10_000;
+const TIMEOUT_MS = 120_000;
 /** Longer than any lock's TTL without heartbeats. */
 const EXPIRY_MS = 30_000;
 
@@ -27,7 +27,7 @@ interface AbandonedTxn {
   readonly suffix: string;
 }
 
-interface Encounter extends AbandonedTxn {
+interface RecoveryCase extends AbandonedTxn {
   readonly survivor: TxnClientDriver;
 }
 
@@ -49,8 +49,8 @@ const ACTIONS = {
     const snapshot = survivor.snapshot(await survivor.timestamp());
     return stripSuffix(await snapshot.batchGet(step.names.map((name) => name + suffix)), suffix);
   },
-  "scan": async (encounter) => await scanEach(encounter, false),
-  "reverse scan": async (encounter) => await scanEach(encounter, true),
+  "scan": async (recoveryCase) => await scanEach(recoveryCase, false),
+  "reverse scan": async (recoveryCase) => await scanEach(recoveryCase, true),
   "lock": async ({ survivor, step, suffix }) => {
     const txn = await survivor.begin({ mode: "pessimistic" });
     const valuesByKey = await txn.lock(step.names.map((name) => name + suffix));
@@ -71,7 +71,7 @@ const ACTIONS = {
     assert.deepEqual(await latestSnapshot.batchGet(Object.keys(values)), values);
     return undefined;
   },
-} as const satisfies Record<string, (encounter: Encounter) => Promise<Found | undefined>>;
+} as const satisfies Record<string, (recoveryCase: RecoveryCase) => Promise<ValueMap | undefined>>;
 
 type ActionName = keyof typeof ACTIONS | "wait";
 
@@ -95,7 +95,7 @@ if (program.state === "absent") {
     // Configurations run sequentially, because each is already highly concurrent.
     let failuresPromise: Promise<ReadonlyMap<string, unknown>> | undefined;
     for (const name of [...CRASH_POINTS.map((step) => step.name), GC_CHECK_TITLE]) {
-      test(`${kind}: ${name}`, { timeout: LIMIT_MS }, async () => {
+      test(`${kind}: ${name}`, { timeout: TIMEOUT_MS }, async () => {
         failuresPromise ??= runAll(path, config);
         const failures = await failuresPromise;
         assert.equal(failures.has(name), true, "the crash point was not run");
@@ -129,12 +129,12 @@ async function runAll(
   await abandonAll(pair, abandonedTxns, isOurs);
   const survivor = isOurs ? pair.go : pair.ours;
   const failures = new Map<string, unknown>(CRASH_POINTS.map(({ name }) => [name, undefined]));
-  const recover = async (encounter: Encounter): Promise<void> => {
-    const failure = await runAction(pair, encounter).then(() => undefined, (error: unknown) => error);
+  const recover = async (recoveryCase: RecoveryCase): Promise<void> => {
+    const failure = await runAction(pair, recoveryCase).then(() => undefined, (error: unknown) => error);
     if (failure === undefined) return;
     failures.set(
-      encounter.step.name,
-      new Error(`${encounter.action} by ${survivor.name}`, { cause: failure }),
+      recoveryCase.step.name,
+      new Error(`${recoveryCase.action} by ${survivor.name}`, { cause: failure }),
     );
   };
   // These readers wait concurrently for the TTLs to expire. The TSO jump then expires all other locks.
@@ -172,18 +172,19 @@ async function abandonAll(
     return abandon(victim, step, { key: (name) => name + suffix, pair }).rules;
   });
   const expected = abandonedTxns.flatMap(({ step, suffix }) => {
-    return Object.entries(step.left).map(([name, kind]) => `${name}${suffix} ${kind}`);
+    return Object.entries(step.remainingLocks).map(([name, kind]) => `${name}${suffix} ${kind}`);
   }).sort();
-  const seen = async (): Promise<string[]> => {
+  const currentLocks = async (): Promise<string[]> => {
     return (await locksOf(pair.ours)).map(({ key, kind }) => `${key} ${kind}`);
   };
   await until(
-    async () => rules.flat().every(({ hits }) => hits > 0) && (await seen()).join() === expected.join(),
+    async () =>
+      rules.flat().every(({ hits }) => hits > 0) && (await currentLocks()).join() === expected.join(),
     "",
     15_000,
   )
     .catch(() => {});
-  assert.deepEqual(await seen(), expected, "the locks that are left");
+  assert.deepEqual(await currentLocks(), expected, "the locks that are left");
   for (const [i, txnRules] of rules.entries()) {
     assert.equal(
       txnRules.every(({ hits }) => hits > 0),
@@ -199,18 +200,18 @@ async function abandonAll(
 }
 
 /** Runs one action, then asserts that both clients see the expected outcome. */
-async function runAction(pair: Pair, encounter: Encounter): Promise<void> {
-  const { step: { names, outcome }, action, suffix } = encounter;
+async function runAction(pair: Pair, recoveryCase: RecoveryCase): Promise<void> {
+  const { step: { names, outcome }, action, suffix } = recoveryCase;
   const run = ACTIONS[action as keyof typeof ACTIONS];
   const expected = Object.fromEntries(names.map((name) => [name, outcome]));
-  const seen = await withTimeout(run(encounter), ACTION_LIMIT_MS);
-  if (seen !== undefined) assert.deepEqual(seen, expected);
+  const currentLocks = await withTimeout(run(recoveryCase), ACTION_TIMEOUT_MS);
+  if (currentLocks !== undefined) assert.deepEqual(currentLocks, expected);
   if (action === "write") return;
   for (const client of [pair.ours, pair.go]) {
     const latestSnapshot = client.snapshot(await client.timestamp());
     const after = await withTimeout(
       latestSnapshot.batchGet(names.map((name) => name + suffix)),
-      ACTION_LIMIT_MS,
+      ACTION_TIMEOUT_MS,
     );
     assert.deepEqual(stripSuffix(after, suffix), expected, `what ${client.name} reads afterwards`);
   }
@@ -226,7 +227,7 @@ async function cleanUp({ go, ours }: Pair, abandonedTxns: readonly AbandonedTxn[
   for (const client of [ours, go]) assert.deepEqual(await contentOf(client), expected, client.name);
 }
 
-async function scanEach({ survivor, step, suffix }: Encounter, reverse: boolean): Promise<Found> {
+async function scanEach({ survivor, step, suffix }: RecoveryCase, reverse: boolean): Promise<ValueMap> {
   const snapshot = survivor.snapshot(await survivor.timestamp());
   const valuesByKey: Record<string, string> = {};
   for (const name of step.names) {
@@ -238,16 +239,16 @@ async function scanEach({ survivor, step, suffix }: Encounter, reverse: boolean)
   return valuesByKey;
 }
 
-function stripSuffix(valuesByKey: Found, suffix: string): Found {
+function stripSuffix(valuesByKey: ValueMap, suffix: string): ValueMap {
   return Object.fromEntries(
     Object.entries(valuesByKey).map(([key, value]) => [key.replace(suffix, ""), value]),
   );
 }
 
-async function withTimeout<T>(work: Promise<T>, limitMs: number): Promise<T> {
+async function withTimeout<T>(work: Promise<T>, timeoutMs: number): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const timeout = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`not within ${limitMs} ms`)), limitMs);
+    timer = setTimeout(() => reject(new Error(`not within ${timeoutMs} ms`)), timeoutMs);
   });
   try {
     return await Promise.race([work, timeout]);

@@ -10,7 +10,7 @@ import { runTxnHistory } from "./txn_history.ts";
 import { assertSameResults, type CallResult } from "./workload.ts";
 
 const CALLS = 500;
-const LIMIT_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 
 const seedOverride = process.env["TIKV_SEED"];
 const seeds = seedOverride === undefined ? [1, 2, 3] : [Number(seedOverride)];
@@ -30,11 +30,11 @@ if (program.state === "absent") {
     for (const seed of seeds) {
       test(
         `both clients return the same transaction results, seed ${seed} (${kind})`,
-        { timeout: LIMIT_MS },
+        { timeout: TIMEOUT_MS },
         async () => {
           const [goResults, ourResults] = await Promise.all([
-            historyOf(path, { ...options, seed, isOurs: false }),
-            historyOf(path, { ...options, seed, isOurs: true }),
+            runHistory(path, { ...options, seed, isOurs: false }),
+            runHistory(path, { ...options, seed, isOurs: true }),
           ]);
           assertSameResults(goResults, ourResults, { seed, calls: CALLS, file: "txn_differential_test.ts" });
         },
@@ -43,7 +43,7 @@ if (program.state === "absent") {
   }
 }
 
-async function historyOf(
+async function runHistory(
   path: string,
   { seed, isOurs, ...options }: PairOptions & { readonly seed: number; readonly isOurs: boolean },
 ): Promise<CallResult[]> {

@@ -10,10 +10,10 @@ import {
   DriverError,
   type DriverScanOptions,
   type Entries,
-  type Found,
   type SnapshotDriver,
   type TxnClientDriver,
   type TxnDriver,
+  type ValueMap,
 } from "./txn_client.ts";
 import type { CallResult } from "./workload.ts";
 
@@ -28,7 +28,7 @@ export interface HistoryOptions {
 
 const KEYS = 18;
 const SLOTS = 3;
-const EVERYTHING: DriverScanOptions = { start: "k", end: "l" };
+const FULL_RANGE: DriverScanOptions = { start: "k", end: "l" };
 
 /** The last results are the final contents of each recorded snapshot. */
 export async function runTxnHistory(client: TxnClientDriver, options: HistoryOptions): Promise<CallResult[]> {
@@ -99,7 +99,7 @@ class TxnHistory {
     this.#snapshots.push(await this.#client.timestamp());
     for (const [i, ts] of this.#snapshots.entries()) {
       await this.#record(`content of snapshot ${i}`, async () => {
-        return pairs(await this.#client.snapshot(ts).scan(EVERYTHING));
+        return pairs(await this.#client.snapshot(ts).scan(FULL_RANGE));
       });
     }
   }
@@ -109,7 +109,7 @@ class TxnHistory {
       this.results.push({ call, result: await work() });
       return true;
     } catch (error) {
-      if (!(error instanceof DriverError) || UNEXPECTED.has(error.kind)) {
+      if (!(error instanceof DriverError) || UNEXPECTED_KINDS.has(error.kind)) {
         throw new Error(`Cannot do ${call} (call ${this.results.length})`, { cause: error });
       }
       const reason = error.kind === "write-conflict" ? ` ${reasonOf(error)}` : "";
@@ -152,7 +152,7 @@ class TxnHistory {
       // The read advances max_ts, so a causally consistent commit cannot be ordered before the snapshot.
       await this.#record(
         `snapshot ${draw}: taken`,
-        async () => pairs(await this.#client.snapshot(now).scan(EVERYTHING)),
+        async () => pairs(await this.#client.snapshot(now).scan(FULL_RANGE)),
       );
     } else await this.#read(`snapshot ${draw}`, this.#client.snapshot(ts));
   }
@@ -186,7 +186,7 @@ class TxnHistory {
 
   async #write(slot: number, open: OpenTxn): Promise<void> {
     const { txn, written } = open;
-    const key = this.#ownKey(open), value = this.#value();
+    const key = this.#pickWriteKey(open), value = this.#value();
     const draw = this.#random.int(20);
     if (draw < 9) {
       written.add(key);
@@ -201,20 +201,20 @@ class TxnHistory {
       );
       if (isInserted) recordInsert(open, key);
     } else if (draw < 18) {
-      await this.#record(`t${slot}: lock ${key}`, async () => found(await txn.lock([key])));
+      await this.#record(`t${slot}: lock ${key}`, async () => formatValues(await txn.lock([key])));
     } else await this.#assert(slot, open);
   }
 
   async #writeLocked(slot: number, open: OpenTxn): Promise<void> {
     const { txn, locked, written } = open;
-    const key = this.#ownKey(open), value = this.#value();
+    const key = this.#pickWriteKey(open), value = this.#value();
     const draw = this.#random.int(20);
     if (draw < 6) {
       const keys = this.#keys();
       const isLocked = await this.#record(`t${slot}: lock ${keys.join(" ")}`, async () => {
-        return found(await txn.lock(keys, { waitMs: 0 }));
+        return formatValues(await txn.lock(keys, { waitMs: 0 }));
       });
-      if (isLocked) { for (const each of keys) locked.add(each); }
+      if (isLocked) { for (const lockedKey of keys) locked.add(lockedKey); }
     } else if (draw < 9) {
       const isInserted = await this.#record(`t${slot}: insert and lock ${key} ${value}`, () => {
         return done(txn.insertLocked(key, value, { waitMs: 0 }));
@@ -226,7 +226,7 @@ class TxnHistory {
     else {
       if (!locked.has(key)) {
         const isLocked = await this.#record(`t${slot}: lock ${key}`, async () => {
-          return found(await txn.lock([key], { waitMs: 0 }));
+          return formatValues(await txn.lock([key], { waitMs: 0 }));
         });
         if (!isLocked) return;
         locked.add(key);
@@ -239,8 +239,8 @@ class TxnHistory {
 
   /** Asserts at random that a written key exists or not, so half of the assertions are false. */
   async #assert(slot: number, { txn, written, asserted }: OpenTxn): Promise<void> {
-    const all = [...written];
-    const key = all[this.#random.int(all.length + 1)];
+    const writtenKeys = [...written];
+    const key = writtenKeys[this.#random.int(writtenKeys.length + 1)];
     const exists = this.#random.int(2) === 0;
     // Contradictory assertions cancel out in client-go, but this client rejects them.
     if (key === undefined || asserted.has(key)) return;
@@ -276,10 +276,12 @@ class TxnHistory {
   }
 
   /** Biased toward keys that the transaction has written. */
-  #ownKey({ written }: OpenTxn): string {
-    const own = [...written];
+  #pickWriteKey({ written }: OpenTxn): string {
+    const writtenKeys = [...written];
     const draw = this.#random.int(3);
-    return draw === 0 && own.length > 0 ? own[this.#random.int(own.length)] as string : this.#key();
+    return draw === 0 && writtenKeys.length > 0
+      ? writtenKeys[this.#random.int(writtenKeys.length)] as string
+      : this.#key();
   }
 
   /** No duplicates: client-go's BatchGet returns the old value of a deleted key that is listed twice. */
@@ -295,7 +297,13 @@ class TxnHistory {
 const COMMITS = ["auto", "2pc", "async", "1pc"] as const;
 
 /** Error kinds that fail the test. */
-const UNEXPECTED: ReadonlySet<string> = new Set(["other", "server", "protocol", "timeout", "undetermined"]);
+const UNEXPECTED_KINDS: ReadonlySet<string> = new Set([
+  "other",
+  "server",
+  "protocol",
+  "timeout",
+  "undetermined",
+]);
 
 /** Normalizes the spelling, which differs between the clients. */
 function reasonOf({ details }: DriverError): string {
@@ -307,7 +315,7 @@ async function done(work: Promise<void>): Promise<string> {
   return "done";
 }
 
-function found(values: Found): string {
+function formatValues(values: ValueMap): string {
   return pairs(Object.entries(values));
 }
 

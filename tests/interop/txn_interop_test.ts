@@ -57,7 +57,7 @@ const CONFIGS: Readonly<Record<string, PairOptions & { readonly runs: readonly S
   },
 };
 
-const LIMIT_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
@@ -69,7 +69,7 @@ if (program.state === "absent") {
   let failuresByConfig: Map<string, Promise<ReadonlyMap<string, unknown>>> | undefined;
   for (const [kind, { runs }] of Object.entries(CONFIGS)) {
     for (const { name } of runs) {
-      test(`${name} (${kind})`, { timeout: LIMIT_MS }, async () => {
+      test(`${name} (${kind})`, { timeout: TIMEOUT_MS }, async () => {
         failuresByConfig ??= new Map(
           Object.entries(CONFIGS).map(([configName, options]) => [configName, runAll(path, options)]),
         );
@@ -95,10 +95,10 @@ async function runAll(
   const failures = new Map<string, unknown>();
   for (const [i, { name, scenario, isGoFirst }] of options.runs.entries()) {
     const prefix = prefixOf(i);
-    const [one, other] = isGoFirst ? [pair.go, pair.ours] : [pair.ours, pair.go];
+    const [client1, client2] = isGoFirst ? [pair.go, pair.ours] : [pair.ours, pair.go];
     const context: ScenarioContext = {
-      one,
-      other,
+      client1,
+      client2,
       pair,
       key: (suffix) => prefix + suffix,
       range: { start: prefix, end: prefixOf(i).replace("/", "0") },

@@ -89,19 +89,19 @@ class History {
     } else if (draw < 75) {
       const keys = this.#keys();
       await this.record(`batchDelete ${texts(keys)}`, () => done(raw.batchDelete(keys)));
-    } else if (draw < 93) await this.#overRange(draw);
+    } else if (draw < 93) await this.#runRangeOperation(draw);
     else if (draw < 97) await this.#swap();
     else if (draw < 98) {
       const key = this.#key();
       await this.record(`ttl ${text(key)}`, async () => {
-        const left = await raw.ttl(key);
-        return left === undefined ? "none" : left === Infinity ? "endless" : "limited";
+        const remainingTtl = await raw.ttl(key);
+        return remainingTtl === undefined ? "none" : remainingTtl === Infinity ? "endless" : "limited";
       });
     } else if (draw < 99) await this.#changes.split(this.#key());
     else await this.#changes.transferLeader(this.#key());
   }
 
-  async #overRange(draw: number): Promise<void> {
+  async #runRangeOperation(draw: number): Promise<void> {
     const { raw } = this.#client;
     const range = this.#bounds();
     const bounds = `${text(range.start)} ${text(range.end)}`;
@@ -127,9 +127,9 @@ class History {
   /** Expects a missing key, a random value or the current value. */
   async #swap(): Promise<void> {
     const { raw } = this.#client;
-    const key = this.#key(), guess = this.#value(), value = this.#value();
+    const key = this.#key(), randomValue = this.#value(), value = this.#value();
     const kind = this.#random.int(3);
-    const expect = kind === 0 ? undefined : kind === 1 ? guess : await raw.get(key);
+    const expect = kind === 0 ? undefined : kind === 1 ? randomValue : await raw.get(key);
     await this.record(`swap ${text(key)} ${text(expect)} ${text(value)}`, async () => {
       const result = await raw.atomic().compareAndSwap(key, { expect: expect ?? null, value });
       return `${result.swapped} ${text(result.previous)}`;
@@ -149,8 +149,8 @@ class History {
   }
 
   #bounds(): { readonly start: Uint8Array; readonly end: Uint8Array } {
-    const one = this.#key(), other = this.#key();
-    return text(one) > text(other) ? { start: other, end: one } : { start: one, end: other };
+    const firstKey = this.#key(), other = this.#key();
+    return text(firstKey) > text(other) ? { start: other, end: firstKey } : { start: firstKey, end: other };
   }
 }
 
@@ -179,20 +179,22 @@ const STORE_ERRORS: ReadonlySet<string> = new Set(["unsupported", "server"]);
 
 /** Compares call by call, so that a failure shows the first difference. */
 export function assertSameResults(
-  theirs: readonly CallResult[],
-  ours: readonly CallResult[],
+  goResults: readonly CallResult[],
+  ourResults: readonly CallResult[],
   { seed, calls, file }: { readonly seed: number; readonly calls: number; readonly file: string },
 ): void {
   const replay = `replay with: TIKV_SEED=${seed} deno test -A tests/interop/${file}`;
-  for (const [i, line] of ours.entries()) {
-    const other = theirs[i];
+  for (const [i, line] of ourResults.entries()) {
+    const other = goResults[i];
     if (line.call === other?.call && line.result === other.result) continue;
-    const before = ours.slice(Math.max(0, i - 12), i).map(({ call, result }) => `  ${call} → ${result}`);
+    const before = ourResults.slice(Math.max(0, i - 12), i).map(({ call, result }) =>
+      `  ${call} → ${result}`
+    );
     assert.fail(
       `call ${i} differs\n${before.join("\n")}\n` +
         `  this client: ${line.call} → ${line.result}\n  client-go:   ${other?.call} → ${other?.result}\n  ${replay}`,
     );
   }
-  assert.equal(theirs.length, ours.length, replay);
-  assert.equal(ours.length > calls / 2, true, "the history has fewer calls than it should");
+  assert.equal(goResults.length, ourResults.length, replay);
+  assert.equal(ourResults.length > calls / 2, true, "the history has fewer calls than it should");
 }

@@ -24,8 +24,8 @@ import { tikv } from "../helpers/command_line.ts";
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
 async function rcloneBinary(): Promise<string> {
-  const { TIKV_RCLONE: given } = process.env;
-  if (given !== undefined) return given;
+  const { TIKV_RCLONE: configuredPath } = process.env;
+  if (configuredPath !== undefined) return configuredPath;
   const program = await goProgram("tests/offsite/go");
   return program.state === "built" ? program.path : assert.fail(program.reason);
 }
@@ -41,13 +41,15 @@ async function blocksOf(language: string): Promise<string[]> {
 test("an encrypted S3 copy of a running backup can be restored after the directory is lost", {
   timeout: 1_800_000,
 }, async () => {
-  await using w = await startBackupFixture();
+  await using fixture = await startBackupFixture();
   await using target = await startBackupFixture();
-  const home = dirname(w.directory);
+  const home = dirname(fixture.directory);
   const [directory, bin, storage] = [join(home, "orders.backup"), join(home, "bin"), join(home, "storage")];
   await Promise.all([mkdir(bin), mkdir(join(storage, "backups"), { recursive: true })]);
   await symlink(await rcloneBinary(), join(bin, "rclone"));
-  const cli = `'${Deno.execPath()}' run -A --quiet '${join(ROOT, "tools/tikv.ts")}' ${target.at.join(" ")}`;
+  const cli = `'${Deno.execPath()}' run -A --quiet '${join(ROOT, "tools/tikv.ts")}' ${
+    target.connectArgs.join(" ")
+  }`;
   await writeFile(join(bin, "tikv"), `#!/bin/sh\nexec ${cli} "$@"\n`, { mode: 0o755 });
   // Without the caller's cloud credentials, proxies and rclone settings.
   const inherited = Object.entries(Deno.env.toObject()).filter(([name]) =>
@@ -71,11 +73,11 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
 
   const address = await freeAddress();
   const [[config = ""], [upload = "", recover = ""]] = [await blocksOf("ini"), await blocksOf("bash")];
-  const local = config.replace(/^endpoint = .*/m, `endpoint = http://${address}`);
-  assert.notEqual(local, config);
+  const localConfig = config.replace(/^endpoint = .*/m, `endpoint = http://${address}`);
+  assert.notEqual(localConfig, config);
   await writeFile(
     env.RCLONE_CONFIG,
-    local.replace("OBSCURED_PASSWORD", (await shell("rclone obscure secret")).trim()),
+    localConfig.replace("OBSCURED_PASSWORD", (await shell("rclone obscure secret")).trim()),
   );
   await using _server = new Deno.Command(join(bin, "rclone"), {
     ...options,
@@ -89,17 +91,20 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   );
 
   for (const key of ["a/first", "a/second"]) {
-    await w.write({ [key]: "1" });
-    assertExit(await tikv(...w.at, "backup", directory, "--prefix", "a/", "--once", "--snapshot"), 0);
+    await fixture.write({ [key]: "1" });
+    assertExit(
+      await tikv(...fixture.connectArgs, "backup", directory, "--prefix", "a/", "--once", "--snapshot"),
+      0,
+    );
   }
-  await using backup = await startCli([...w.at, "backup", directory]);
-  await untilRestorable(directory, await w.write({ "a/0": "0" }), backup);
+  await using backup = await startCli([...fixture.connectArgs, "backup", directory]);
+  await untilRestorable(directory, await fixture.write({ "a/0": "0" }), backup);
   let isWriting = true;
   const writer = (async (): Promise<void> => {
     for (let at = 0; isWriting; at++) {
       await untilRestorable(
         directory,
-        await w.write({ [`a/${at}`]: "put", [`a/${at - 2}`]: undefined }),
+        await fixture.write({ [`a/${at}`]: "put", [`a/${at - 2}`]: undefined }),
         backup,
       );
     }
@@ -107,8 +112,8 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   let copiedTs = 0n;
   try {
     for (let round = 0; round < 4; round++) {
-      await untilRestorable(directory, await w.client.pd.timestamp(), backup);
-      if (round === 1) copiedTs = await w.write({ "a/copied": "1" });
+      await untilRestorable(directory, await fixture.client.pd.timestamp(), backup);
+      if (round === 1) copiedTs = await fixture.write({ "a/copied": "1" });
       await shell(upload);
     }
   } finally {
@@ -130,8 +135,8 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   assert.ok(BigInt(ts) >= copiedTs);
   assert.deepEqual(
     await stateOf(target.client, "a/"),
-    await stateOf(w.client, "a/", BigInt(ts) as Timestamp),
+    await stateOf(fixture.client, "a/", BigInt(ts) as Timestamp),
   );
-  assertExit(await tikv(...w.at, "backup", directory, "--once"), 0);
+  assertExit(await tikv(...fixture.connectArgs, "backup", directory, "--once"), 0);
   assertExit(await tikv("backup", "verify", directory), 0);
 });

@@ -94,8 +94,8 @@ test("npx runs the package's CLI against the playground", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball], consumer.folder);
-  const tikv = (...words: string[]): Promise<string> =>
-    runTool("npx", ["@tikv/client", "--pd", cluster.pdAddresses.join(), ...words], consumer.folder);
+  const tikv = (...args: string[]): Promise<string> =>
+    runTool("npx", ["@tikv/client", "--pd", cluster.pdAddresses.join(), ...args], consumer.folder);
   await tikv("put", "a", "1");
   assert.match(await tikv("get", "a"), /^1$/m);
   assert.match(await tikv("doctor"), /^ok +store 1 /m);

@@ -29,9 +29,9 @@ interface Nginx extends AsyncDisposable {
 
 async function startNginx(locations: string, { hasTls = false } = {}): Promise<Nginx> {
   const file = await temporaryFiles();
-  const authority = createAuthority();
+  const ca = createAuthority();
   for (
-    const [name, pem] of Object.entries({ ca: authority.cert, ...authority.issue({ ips: ["127.0.0.1"] }) })
+    const [name, pem] of Object.entries({ ca: ca.cert, ...ca.issue({ ips: ["127.0.0.1"] }) })
   ) {
     await writeFile(file(name), pem);
   }
@@ -39,8 +39,8 @@ async function startNginx(locations: string, { hasTls = false } = {}): Promise<N
   await once(probe, "listening");
   const address = `127.0.0.1:${(probe.address() as AddressInfo).port}`;
   await once(probe.close(), "close");
-  const folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((one) =>
-    `${one}_temp_path ${file(one)};`
+  const folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((tempName) =>
+    `${tempName}_temp_path ${file(tempName)};`
   );
   await writeFile(
     file("nginx.conf"),

@@ -32,7 +32,7 @@ test("the cache invalidates changed keys", async () => {
     await program.waitFor(/name: Ada\n/);
     await program.waitFor(/cache is warm\n/);
     await put(client, "user/ada", '{"name":"Ada Lovelace"}');
-    assert.equal(await program.ended, 0, program.output());
+    assert.equal(await program.exited, 0, program.output());
     assert.match(program.output(), /name: Ada Lovelace\n$/);
   });
 });
@@ -49,7 +49,7 @@ test("the cache is bypassed while the feed is stalled", async () => {
     await put(client, "user/ada", '{"name":"Ada Lovelace"}');
     await program.waitFor(/name: Ada Lovelace\n/);
     cluster.setFeedFaults({});
-    assert.equal(await program.ended, 0, program.output());
+    assert.equal(await program.exited, 0, program.output());
   });
 });
 
@@ -61,7 +61,7 @@ test("the search index includes existing entries and follows changes", async () 
     await put(client, "article/2", "Tea again");
     await program.waitFor(/tea: 1,2\n/);
     await client.transaction((txn) => ["1", "2"].forEach((id) => txn.put(`article/${id}`, "Coffee")));
-    assert.equal(await program.ended, 0, program.output());
+    assert.equal(await program.exited, 0, program.output());
   });
 });
 
@@ -71,11 +71,11 @@ test("the outbox delivers every message, including messages written while it was
     const first = start();
     await first.waitFor(/ready\n/);
     await put(client, "outbox/2", '{"to":"ada","text":"good night"}');
-    assert.equal(await first.ended, 0, first.output());
+    assert.equal(await first.exited, 0, first.output());
     await put(client, "outbox/3", '{"to":"bob","text":"good night"}');
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
     const second = start();
-    assert.equal(await second.ended, 0, second.output());
+    assert.equal(await second.exited, 0, second.output());
     const sentMessages = `${first.output()}${second.output()}`.match(/\d to \w+/g);
     assert.deepEqual(sentMessages, ["1 to ada", "2 to ada", "3 to bob"]);
   });
@@ -123,7 +123,7 @@ test("a reconnecting browser receives the changes it missed", async () => {
     );
     assert.match(await listen(port, id), /^id\nevent: late\n/m);
     program.terminate();
-    assert.equal(await program.ended, 0, program.output());
+    assert.equal(await program.exited, 0, program.output());
   });
 });
 

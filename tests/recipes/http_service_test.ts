@@ -14,16 +14,16 @@ function send(
   method: string,
   body?: string,
 ): { status: Promise<number | undefined>; abort(): void } {
-  const outgoing = request({ host: "127.0.0.1", port, path: "/users/ada", method });
+  const clientRequest = request({ host: "127.0.0.1", port, path: "/users/ada", method });
   const status = new Promise<number | undefined>((resolve) => {
-    outgoing.once("error", () => resolve(undefined));
-    outgoing.once("response", (response) => {
+    clientRequest.once("error", () => resolve(undefined));
+    clientRequest.once("response", (response) => {
       response.resume();
       response.once("end", () => resolve(response.statusCode));
     });
   });
-  outgoing.end(body);
-  return { status, abort: () => void outgoing.destroy() };
+  clientRequest.end(body);
+  return { status, abort: () => void clientRequest.destroy() };
 }
 
 test("the HTTP service cancels the write of an aborted request, and drains requests on shutdown", async () => {
@@ -51,6 +51,6 @@ test("the HTTP service cancels the write of an aborted request, and drains reque
   await until(() => delayRule.hits > 0, "the slow read", 30_000);
   service.terminate();
   assert.equal(await inFlightRequest.status, 200);
-  assert.equal(await service.ended, 0, service.output());
+  assert.equal(await service.exited, 0, service.output());
   assert.match(service.output(), /GET \/users\/ada 200\nstopped\n$/);
 });

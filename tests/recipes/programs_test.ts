@@ -12,7 +12,7 @@ import { openRecipe } from "./recipe.ts";
 test("the testing guide's example passes in the current runtime's test runner", async () => {
   await using recipe = await openRecipe("docs/guides/testing.md");
   const run = recipe.run("orders.test.ts", { isTest: true });
-  assert.equal(await run.ended, 0, run.output());
+  assert.equal(await run.exited, 0, run.output());
   assert.match(run.output(), /\b2 pass|pass 2\b/);
 });
 
@@ -30,7 +30,7 @@ test("the serverless handler serves concurrent invocations", async () => {
   ];
   await writeFile(join(recipe.path, "platform.ts"), platform.join("\n"));
   const run = recipe.run("platform.ts", { env: { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}` } });
-  assert.equal(await run.ended, 0, run.output());
+  assert.equal(await run.exited, 0, run.output());
   assert.match(run.output(), /^200,404$/m);
 });
 
@@ -38,7 +38,7 @@ test("each worker thread uses a separate client", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using recipe = await openRecipe("docs/recipes/serverless-and-threads.md");
   const run = recipe.run("threads.ts", { env: { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}` } });
-  assert.equal(await run.ended, 0, run.output());
+  assert.equal(await run.exited, 0, run.output());
   const countLines = run.output().match(/counted \d/g) ?? [];
   assert.deepEqual(countLines.sort(), ["counted 1", "counted 2"]);
 });
@@ -49,10 +49,10 @@ if ("Bun" in globalThis) {
     async () => {
       await using recipe = await openRecipe("docs/recipes/bundling.md");
       const bundler = recipe.start(["build", "app.ts", "--target=node", "--outfile=app.mjs"]);
-      assert.equal(await bundler.ended, 0, bundler.output());
+      assert.equal(await bundler.exited, 0, bundler.output());
       await rm(join(recipe.path, "node_modules"), { recursive: true });
       const run = recipe.run("app.mjs");
-      assert.equal(await run.ended, 0, run.output());
+      assert.equal(await run.exited, 0, run.output());
       assert.equal(run.output(), "true\n");
     },
   );
@@ -62,7 +62,7 @@ if ("Deno" in globalThis) {
   test("the README's test passes in deno test without permissions", async () => {
     await using recipe = await openRecipe("README.md");
     const run = recipe.start(["test", "--no-check", "hello_test.ts"]);
-    assert.equal(await run.ended, 0, run.output());
+    assert.equal(await run.exited, 0, run.output());
     assert.match(run.output(), /1 passed/);
   });
 }

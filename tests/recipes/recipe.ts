@@ -19,7 +19,7 @@ export interface RunningProgram {
   /** Sends SIGTERM. */
   terminate(): void;
   /** Resolves to its exit code. */
-  readonly ended: Promise<number | null>;
+  readonly exited: Promise<number | null>;
 }
 
 export interface RecipeFolder extends AsyncDisposable {
@@ -48,14 +48,14 @@ export async function openRecipe(page: string): Promise<RecipeFolder> {
   const programs: ChildProcess[] = [];
   const start = (args: readonly string[], env: Readonly<Record<string, string>> = {}): RunningProgram => {
     // With this variable, a nested Node test runner would report to the outer one.
-    const { NODE_TEST_CONTEXT: _, ...own } = process.env;
+    const { NODE_TEST_CONTEXT: _, ...inheritedEnv } = process.env;
     const program = spawn(process.execPath, [...args], {
       cwd: path,
-      env: { ...own, NO_COLOR: "1", ...env },
+      env: { ...inheritedEnv, NO_COLOR: "1", ...env },
       stdio: ["ignore", "pipe", "pipe"],
     });
     programs.push(program);
-    return running(program);
+    return toRunningProgram(program);
   };
   return {
     path,
@@ -76,11 +76,11 @@ export async function openRecipe(page: string): Promise<RecipeFolder> {
 /** Installs the package as symlinks to this checkout. */
 async function installPackage(path: string): Promise<void> {
   const { exports, imports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
-  const own = join(path, "node_modules", "@tikv", "client");
-  await mkdir(own, { recursive: true });
-  for (const name of ["mod.ts", "src", "gen"]) await symlink(join(ROOT, name), join(own, name));
+  const inheritedEnv = join(path, "node_modules", "@tikv", "client");
+  await mkdir(inheritedEnv, { recursive: true });
+  for (const name of ["mod.ts", "src", "gen"]) await symlink(join(ROOT, name), join(inheritedEnv, name));
   await writeFile(
-    join(own, "package.json"),
+    join(inheritedEnv, "package.json"),
     JSON.stringify({ name: "@tikv/client", type: "module", exports }),
   );
   await writeFile(join(path, "package.json"), JSON.stringify({ type: "module" }));
@@ -98,11 +98,11 @@ function argumentsFor(file: string, isTest: boolean): string[] {
   return ["--no-warnings", ...isTest ? ["--test"] : [], file];
 }
 
-function running(program: ChildProcess): RunningProgram {
+function toRunningProgram(program: ChildProcess): RunningProgram {
   let text = "";
   program.stdout?.on("data", (data: Uint8Array) => text += new TextDecoder().decode(data));
   program.stderr?.on("data", (data: Uint8Array) => text += new TextDecoder().decode(data));
-  const ended = new Promise<number | null>((resolve) => program.once("close", resolve));
+  const exited = new Promise<number | null>((resolve) => program.once("close", resolve));
   return {
     output: () => text,
     async waitFor(pattern): Promise<RegExpMatchArray> {
@@ -114,6 +114,6 @@ function running(program: ChildProcess): RunningProgram {
     },
     // Not `program.kill()`, which loses the exit code in Deno.
     terminate: () => void process.kill(program.pid ?? 0, "SIGTERM"),
-    ended,
+    exited,
   };
 }

@@ -58,12 +58,12 @@ test("the troubleshooting guide covers connect() errors", async () => {
 });
 
 test("the troubleshooting guide covers TLS errors", async () => {
-  const authority = createAuthority();
-  const tls = { ...authority.issue({ ips: ["127.0.0.1"] }), ca: authority.cert };
+  const ca = createAuthority();
+  const tls = { ...ca.issue({ ips: ["127.0.0.1"] }), ca: ca.cert };
   await using cluster = await Playground.start({ ports: { tls } });
   await assertExplained(`http://${cluster.pdAddresses[0]}`, {});
   await assertExplained(`https://${cluster.pdAddresses[0]}`, {});
-  await assertExplained(`https://${cluster.pdAddresses[0]}`, { tls: { ca: authority.cert } });
+  await assertExplained(`https://${cluster.pdAddresses[0]}`, { tls: { ca: ca.cert } });
 });
 
 test("the troubleshooting guide covers unreachable advertised addresses", async () => {
@@ -88,11 +88,11 @@ test("the troubleshooting guide covers settings that do not match the cluster", 
 test("the troubleshooting guide covers busy stores, full disks, leaderless regions and lost responses", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    using _busy = cluster.faults.add({ method: "KvPrewrite" }, fault.serverIsBusy());
+    using _regionErrorRule = cluster.faults.add({ method: "KvPrewrite" }, fault.serverIsBusy());
     await put(client);
   });
   await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    using _full = cluster.faults.add({ method: "KvPrewrite" }, fault.diskFull());
+    using _diskFullRule = cluster.faults.add({ method: "KvPrewrite" }, fault.diskFull());
     await put(client);
   });
   await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
@@ -102,7 +102,7 @@ test("the troubleshooting guide covers busy stores, full disks, leaderless regio
   });
   await cluster.transferLeader("a");
   await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    using _lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
+    using _dropRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
     await put(client);
   });
 });

@@ -44,8 +44,12 @@ async function withStore(
   };
   const client = new StoreClient({ transport, environment, settings });
   const get = async (key: Uint8Array, timeoutMs: number = 30_000): Promise<Uint8Array> => {
-    const plain = { key };
-    const request = { context: new Uint8Array(), body: COMMANDS.RawGet.encode(plain), plain };
+    const requestBody = { key };
+    const request = {
+      context: new Uint8Array(),
+      body: COMMANDS.RawGet.encode(requestBody),
+      plain: requestBody,
+    };
     const deadline = Deadline.after(environment.clock, timeoutMs);
     return (await client.call(listener, COMMANDS.RawGet, request, { deadline })).value;
   };

@@ -99,8 +99,8 @@ test("[RPC-006] decompression stops at the message size limit, and corrupt data 
   const oversized = gzipSync(text(100_001));
   throwsKind(() => push(compressedFrame(oversized)), "too-large");
   // Decompression stops before the corrupt trailing checksum.
-  const damaged = gzipSync(new Uint8Array(10_000_000));
-  throwsKind(() => push(compressedFrame(damaged.fill(0, damaged.length - 8))), "too-large");
+  const corrupt = gzipSync(new Uint8Array(10_000_000));
+  throwsKind(() => push(compressedFrame(corrupt.fill(0, corrupt.length - 8))), "too-large");
   throwsKind(() => push(Uint8Array.of(1, 0, 2, 0, 0)), "too-large");
   const valid = gzipSync(text(5_000));
   throwsKind(() => push(compressedFrame(valid.subarray(0, valid.length - 12))), "protocol");

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { connect, type ConnectOptions, TikvError } from "../../mod.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { deadPort } from "../helpers/network_faults.ts";
+import { closedPort } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 
 /** Accepts connections and never responds. */
@@ -51,7 +51,7 @@ async function connectError(pd: string | string[], options: ConnectOptions): Pro
 }
 
 test("connect() fails immediately if every address refuses the connection", async () => {
-  const [first, second] = [await deadPort(), await deadPort()];
+  const [first, second] = [await closedPort(), await closedPort()];
   const error = await connectError([`127.0.0.1:${first}`, `localhost:${second}`], LONG_TIMEOUT);
   assert.equal(error.kind, "connection");
   assert.equal(error.context.attempts, 1);
@@ -74,7 +74,7 @@ if ("Deno" in globalThis) {
     "connect() fails immediately without Deno's network permission",
     async () => {
       const program = `import { connect } from "${import.meta.resolve("../../mod.ts")}";
-      const connecting = connect("127.0.0.1:${await deadPort()}", ${JSON.stringify(LONG_TIMEOUT)});
+      const connecting = connect("127.0.0.1:${await closedPort()}", ${JSON.stringify(LONG_TIMEOUT)});
       const error = await connecting.catch((error) => error);
       console.log(error.kind, error.context.attempts, error.message);`;
       // node:child_process would grant the child all permissions.
@@ -91,7 +91,7 @@ if ("Deno" in globalThis) {
 }
 
 test("with waitForPd, connect() and Pd.connect() wait for a cluster that starts later", async () => {
-  const pdPort = await deadPort();
+  const pdPort = await closedPort();
   const retries: string[] = [];
   const options: ConnectOptions = {
     ...LONG_TIMEOUT,
@@ -127,7 +127,7 @@ test("connect() succeeds if one address works while others are closed or unrespo
   await using cluster = await Playground.start({ ports: {} });
   const [liveAddress = ""] = cluster.pdAddresses;
   await using client = await connect([
-    `127.0.0.1:${await deadPort()}`,
+    `127.0.0.1:${await closedPort()}`,
     `127.0.0.1:${silentServer.port}`,
     liveAddress,
   ], LONG_TIMEOUT);

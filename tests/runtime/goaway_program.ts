@@ -5,16 +5,17 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { FRAME, startPeer } from "../helpers/h2_peer.ts";
 import { until } from "../helpers/until.ts";
-import { echoService, store, within, withListener, withTransport } from "../helpers/wire.ts";
+import { echoService, store, wireOptions, withListener, withTransport } from "../helpers/wire.ts";
 
 for (const isBusy of [false, true]) {
   for (const [lastStreamId, code] of [[0x7fff_ffff, 0], [0, 0], [0, 2]] as const) {
     const peer = await startPeer();
     await withTransport({}, async (transport) => {
       const endpoint = store(peer.address);
-      await transport.connect(endpoint, within().deadline);
+      await transport.connect(endpoint, wireOptions().deadline);
       const [connection] = peer.connections;
-      const call = isBusy && transport.unary(endpoint, "/test/A", Uint8Array.of(1), within()).catch(() => {});
+      const call = isBusy &&
+        transport.unary(endpoint, "/test/A", Uint8Array.of(1), wireOptions()).catch(() => {});
       if (isBusy) await connection?.next(FRAME.HEADERS);
       connection?.goaway(lastStreamId, code);
       if (isBusy && lastStreamId > 0) connection?.response(1);

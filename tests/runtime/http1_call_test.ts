@@ -12,7 +12,7 @@ import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { startBrokenTlsServer } from "../helpers/network_faults.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { usesEdgeTransport } from "../helpers/transports.ts";
-import { failureOf, within, withTransport } from "../helpers/wire.ts";
+import { failureOf, wireOptions, withTransport } from "../helpers/wire.ts";
 
 const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };
 
@@ -46,7 +46,9 @@ async function requestError(
 ): Promise<RpcError> {
   let failure: RpcError | undefined;
   await withTransport(options, async (transport) => {
-    failure = await failureOf(transport.http?.({ address, kind: "pd" }, GET, within(500)) ?? assert.fail());
+    failure = await failureOf(
+      transport.http?.({ address, kind: "pd" }, GET, wireOptions(500)) ?? assert.fail(),
+    );
   });
   return failure ?? assert.fail();
 }
@@ -63,16 +65,16 @@ test("[PD-080] http() sends and receives large bodies over TCP", async () => {
 });
 
 test("[KV-002] [PD-080] http() uses the client's certificates", async () => {
-  const authority = createAuthority();
-  const server = authority.issue({ ips: ["127.0.0.1"] });
-  const tls = { ca: authority.cert, ...authority.issue({ commonName: "client" }) };
-  await using cluster = await Playground.start({ ports: { tls: { ...server, ca: authority.cert } } });
+  const ca = createAuthority();
+  const server = ca.issue({ ips: ["127.0.0.1"] });
+  const tls = { ca: ca.cert, ...ca.issue({ commonName: "client" }) };
+  await using cluster = await Playground.start({ ports: { tls: { ...server, ca: ca.cert } } });
   const url = cluster.members()[0]?.url ?? "";
   const pd = await Pd.connect(url, { tls });
   assert.deepEqual(await pd.hotRegions("read"), []);
   await pd.close();
   const address = url.slice("https://".length);
-  for (const invalidTls of [{ ca: authority.cert }, { ...tls, ca: createAuthority("Another CA").cert }]) {
+  for (const invalidTls of [{ ca: ca.cert }, { ...tls, ca: createAuthority("Another CA").cert }]) {
     const { kind, isMaybeExecuted } = await requestError(address, { tls: invalidTls });
     // A dialer's errors are opaque to the edge transport.
     assert.deepEqual([kind, isMaybeExecuted], usesEdgeTransport ? ["connection", true] : ["tls", false]);
@@ -104,7 +106,7 @@ test("[PD-080] the error for a missing or incomplete response reports whether th
 test("[PD-080] a request is reported as possibly executed if TLS fails after the handshake", async () => {
   await using server = await startBrokenTlsServer();
   await withTransport({ tls: { ca: server.ca } }, async (transport) => {
-    const call = transport.http?.({ address: server.address, kind: "pd" }, GET, within());
+    const call = transport.http?.({ address: server.address, kind: "pd" }, GET, wireOptions());
     const { kind, isMaybeExecuted } = await failureOf(call ?? assert.fail());
     assert.deepEqual([server.requests, kind, isMaybeExecuted], [1, "connection", true]);
   });
@@ -113,9 +115,9 @@ test("[PD-080] a request is reported as possibly executed if TLS fails after the
 test("[PD-080] a request waiting for address resolution fails on timeout or when the transport closes", async () => {
   await withTransport({ resolve: () => new Promise(() => {}) }, async (transport) => {
     const endpoint = { address: "pd:2379", kind: "pd" } as const;
-    const timeoutError = await failureOf(transport.http?.(endpoint, GET, within(10)) ?? assert.fail());
+    const timeoutError = await failureOf(transport.http?.(endpoint, GET, wireOptions(10)) ?? assert.fail());
     assert.deepEqual([timeoutError.kind, timeoutError.isMaybeExecuted], ["timeout", false]);
-    const pendingFailure = failureOf(transport.http?.(endpoint, GET, within()) ?? assert.fail());
+    const pendingFailure = failureOf(transport.http?.(endpoint, GET, wireOptions()) ?? assert.fail());
     await transport.close();
     assert.equal((await pendingFailure).kind, "closed");
   });
@@ -126,7 +128,7 @@ test("[PD-080] a request carries its metadata and the Host header", async () => 
   const onRequest = (text: string) => head += text;
   await withPeer("HTTP/1.1 204 No Content\r\n\r\n", (address) =>
     withTransport({}, async (transport) => {
-      const options = { ...within(), metadata: { "x-caller-id": "me" } };
+      const options = { ...wireOptions(), metadata: { "x-caller-id": "me" } };
       const response = await transport.http?.({ address, kind: "pd" }, GET, options);
       assert.deepEqual(response, { status: 204, body: new Uint8Array(0) });
       const [first, ...lines] = head.toLowerCase().split("\r\n");

@@ -11,7 +11,7 @@ import {
   echoService,
   failureOf,
   store,
-  within,
+  wireOptions,
   withListener,
   withTransport,
 } from "../helpers/wire.ts";
@@ -38,7 +38,7 @@ test("unary() sends metadata and returns trailers, leaving -bin values unchanged
   await withListener(service, {}, (listener) =>
     withTransport({}, async (transport) => {
       const response = await transport.unary(store(listener.address), "/test/Any", Uint8Array.of(1, 2), {
-        ...within(),
+        ...wireOptions(),
         metadata: { "tikv-forwarded-host": "h:1", "x-bin": "AAE=" },
       });
       assert.deepEqual(response.message, Uint8Array.of(1, 2));
@@ -55,7 +55,7 @@ test("unary() sends metadata and returns trailers, leaving -bin values unchanged
 test("unary() rejects reserved metadata with a TypeError", async () => {
   await withTransport({}, async (transport) => {
     const call = transport.unary(store("127.0.0.1:1"), "/test/Echo", new Uint8Array(0), {
-      ...within(),
+      ...wireOptions(),
       metadata: { "grpc-status": "0" },
     });
     await assert.rejects(call, TypeError);
@@ -75,7 +75,7 @@ test("unary() reports the status and the UTF-8 message of the peer", async () =>
   await withListener(service, {}, (listener) =>
     withTransport({}, async (transport) => {
       const error = await failureOf(
-        transport.unary(store(listener.address), "/test/Any", new Uint8Array(1), within()),
+        transport.unary(store(listener.address), "/test/Any", new Uint8Array(1), wireOptions()),
       );
       assert.equal(error.kind, "server");
       assert.equal(error.code, GRPC.NOT_FOUND);
@@ -93,7 +93,7 @@ test("unary() sends and receives messages of 4 and 16 MiB", async () => {
           store(listener.address),
           "/test/Echo",
           message.slice(),
-          within(),
+          wireOptions(),
         );
         assert.equal(Buffer.compare(response.message, message), 0, `${size} bytes`);
       }
@@ -103,7 +103,7 @@ test("unary() sends and receives messages of 4 and 16 MiB", async () => {
 test("[CFG-005] the stream and connection receive windows default to 4 MiB", async () => {
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
-    const call = transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
+    const call = transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), wireOptions());
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     connection.response((await connection.next(FRAME.HEADERS)).streamId);
@@ -121,7 +121,12 @@ test("64 concurrent calls of 2 MiB succeed on one connection without hitting max
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       const responses = await Promise.all(Array.from({ length: 64 }, (_, index) =>
-        transport.unary(store(listener.address), "/test/Echo", patternOf(2 * MIB, index), within(60_000))));
+        transport.unary(
+          store(listener.address),
+          "/test/Echo",
+          patternOf(2 * MIB, index),
+          wireOptions(60_000),
+        )));
       responses.forEach((response, index) => {
         assert.equal(Buffer.compare(response.message, patternOf(2 * MIB, index)), 0, `call ${index}`);
       });
@@ -148,7 +153,7 @@ test("one connection carries 2000 concurrent calls", async () => {
             store(listener.address),
             "/test/Any",
             Uint8Array.from(uint32(index)),
-            within(60_000),
+            wireOptions(60_000),
           )));
         assert.deepEqual(responses.map((response) => new DataView(response.message.buffer).getUint32(0)), [
           ...Array(2000).keys(),
@@ -169,7 +174,7 @@ test("a bidirectional stream delivers 1000 round trips and a burst of 10,000 mes
             else stream.end();
           },
           onClose: () => resolve(),
-        }, within());
+        }, wireOptions());
         stream.send(Uint8Array.of(0));
       });
       assert.deepEqual(received, Array.from({ length: 1000 }, (_, index) => index & 0xff));
@@ -236,7 +241,7 @@ test("aborting a call rejects it with the signal's reason and cancels it on the 
           store(listener.address),
           "/test/Hang",
           new Uint8Array(1),
-          within(20_000, abortedSignal),
+          wireOptions(20_000, abortedSignal),
         ),
         (error) => error === reason,
       );
@@ -245,7 +250,7 @@ test("aborting a call rejects it with the signal's reason and cancels it on the 
         store(listener.address),
         "/test/Hang",
         new Uint8Array(1),
-        within(20_000, controller.signal),
+        wireOptions(20_000, controller.signal),
       );
       await until(() => calls.length === 1, "the call arrived");
       controller.abort(reason);
@@ -264,7 +269,7 @@ test("one signal aborts 200 concurrent calls", async () => {
           store(listener.address),
           "/test/Hang",
           new Uint8Array(1),
-          within(20_000, controller.signal),
+          wireOptions(20_000, controller.signal),
         ));
       await until(() => calls.length === 200, "the calls arrived");
       controller.abort();
@@ -282,7 +287,7 @@ test("an expired deadline fails the call with timeout, and the server receives g
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
       const error = await failureOf(
-        transport.unary(store(listener.address), "/test/Hang", new Uint8Array(1), within(200)),
+        transport.unary(store(listener.address), "/test/Hang", new Uint8Array(1), wireOptions(200)),
       );
       const { kind, code, origin, isMaybeExecuted } = error;
       assert.deepEqual({ kind, code, origin, isMaybeExecuted }, {
@@ -309,7 +314,7 @@ test("a call with an expired deadline is not sent, and fails asynchronously", as
             assert.equal(isSynchronous, false);
             resolve(closeStatus);
           },
-        }, within(0));
+        }, wireOptions(0));
         stream.send(new Uint8Array(1));
         isSynchronous = false;
       });
@@ -344,11 +349,11 @@ test("an oversized response fails with too-large, and the connection stays usabl
     (listener) =>
       withTransport({ maxMessageBytes: 1000 }, async (transport) => {
         const error = await failureOf(
-          transport.unary(store(listener.address), "/test/Echo", new Uint8Array(1001), within()),
+          transport.unary(store(listener.address), "/test/Echo", new Uint8Array(1001), wireOptions()),
         );
         assert.equal(error.kind, "too-large");
         assert.equal(error.code, GRPC.RESOURCE_EXHAUSTED);
-        const callOptions = { ...within(), maxMessageBytes: 10 };
+        const callOptions = { ...wireOptions(), maxMessageBytes: 10 };
         const perCallLimitError = failureOf(
           transport.unary(store(listener.address), "/test/Echo", new Uint8Array(11), callOptions),
         );
@@ -357,7 +362,7 @@ test("an oversized response fails with too-large, and the connection stays usabl
           store(listener.address),
           "/test/Echo",
           new Uint8Array(1000),
-          within(),
+          wireOptions(),
         );
         assert.equal(maxSizeReply.message.length, 1000);
         assert.equal(transport.stats().sockets, 1);
@@ -368,22 +373,22 @@ test("an oversized response fails with too-large, and the connection stays usabl
 test("a handler that throws fails only its call", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
-      const fault = new Error("broken handler");
+      const handlerError = new Error("broken handler");
       const status = await new Promise<{ cause?: unknown }>((resolve) => {
         const stream = transport.stream(store(listener.address), "/test/Echo", {
           onMessage(): void {
-            throw fault;
+            throw handlerError;
           },
           onClose: resolve,
-        }, within());
+        }, wireOptions());
         stream.send(new Uint8Array(1));
       });
-      assert.equal(status.cause, fault);
+      assert.equal(status.cause, handlerError);
       const response = await transport.unary(
         store(listener.address),
         "/test/Echo",
         Uint8Array.of(5),
-        within(),
+        wireOptions(),
       );
       assert.deepEqual(response.message, Uint8Array.of(5));
     }));

@@ -18,7 +18,7 @@ import {
   echoService,
   failureOf,
   store,
-  within,
+  wireOptions,
   withListener,
   withTransport,
 } from "../helpers/wire.ts";
@@ -33,7 +33,7 @@ function deadlineOf(ms: number = 20_000): Deadline {
 test("no stream opens before the peer's SETTINGS, and MAX_CONCURRENT_STREAMS applies from the start", async () => {
   await using peer = await startPeer(() => {});
   await withTransport({}, async (transport) => {
-    const calls = [1, 2, 3].map(() => transport.unary(store(peer.address), "/test/A", ONE, within()));
+    const calls = [1, 2, 3].map(() => transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     await connection.next(FRAME.SETTINGS);
@@ -61,7 +61,7 @@ for (const isWarm of usesConnectNode ? [] : [true, false]) {
           if (isWarm) await transport.connect(endpoint, deadlineOf());
           const calls = Array.from(
             { length: 1000 },
-            (_, index) => transport.unary(endpoint, "/test/Echo", Uint8Array.of(index & 0xff), within()),
+            (_, index) => transport.unary(endpoint, "/test/Echo", Uint8Array.of(index & 0xff), wireOptions()),
           );
           if (isWarm) {
             assert.equal(transport.stats().streams, 100);
@@ -77,7 +77,7 @@ for (const isWarm of usesConnectNode ? [] : [true, false]) {
 test("queued calls start when the peer raises MAX_CONCURRENT_STREAMS", async () => {
   await using peer = await startPeer((connection) => connection.settings([MAX_CONCURRENT_STREAMS, 0]));
   await withTransport({}, async (transport) => {
-    const call = transport.unary(store(peer.address), "/test/A", ONE, within());
+    const call = transport.unary(store(peer.address), "/test/A", ONE, wireOptions());
     await until(() => transport.stats().connections.ready === 1, "the connection is ready");
     assert.equal(transport.stats().waitingCalls, 1);
     const connection = peer.connections[0] ?? assert.fail();
@@ -90,14 +90,17 @@ test("queued calls start when the peer raises MAX_CONCURRENT_STREAMS", async () 
 test("calls beyond maxWaitingCalls fail as overloaded without being sent", async () => {
   await using peer = await startPeer(() => {});
   await withTransport({ maxWaitingCalls: 2 }, async (transport) => {
-    const waiting = [1, 2].map(() =>
-      failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()))
+    const pendingCalls = [1, 2].map(() =>
+      failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()))
     );
-    const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+    const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
     assert.equal(error.kind, "overloaded");
     assert.equal(error.isMaybeExecuted, false);
     await transport.close();
-    assert.deepEqual((await Promise.all(waiting)).map((lost) => lost.kind), ["closed", "closed"]);
+    assert.deepEqual((await Promise.all(pendingCalls)).map((callError) => callError.kind), [
+      "closed",
+      "closed",
+    ]);
   });
 });
 
@@ -105,20 +108,20 @@ test("after GOAWAY, in-flight calls finish and new calls use a new connection", 
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
     const endpoint = store(peer.address);
-    const old = transport.unary(endpoint, "/test/A", ONE, within());
+    const oldCall = transport.unary(endpoint, "/test/A", ONE, wireOptions());
     await until(() => peer.connections.length === 1, "the connection");
     const first = peer.connections[0] ?? assert.fail();
     const { streamId } = await first.next(FRAME.HEADERS);
     first.goaway(0x7fffffff);
     first.goaway(streamId);
     await until(() => transport.stats().connections.draining === 1, "draining");
-    const next = transport.unary(endpoint, "/test/A", ONE, within());
+    const next = transport.unary(endpoint, "/test/A", ONE, wireOptions());
     await until(() => peer.connections.length === 2, "the second connection");
     const second = peer.connections[1] ?? assert.fail();
     second.response((await second.next(FRAME.HEADERS)).streamId, Uint8Array.of(2));
     assert.deepEqual((await next).message, Uint8Array.of(2));
     first.response(streamId, Uint8Array.of(1));
-    assert.deepEqual((await old).message, Uint8Array.of(1));
+    assert.deepEqual((await oldCall).message, Uint8Array.of(1));
     await until(() => first.isClosed && transport.stats().sockets === 1, "the old connection closed");
   });
 });
@@ -126,7 +129,7 @@ test("after GOAWAY, in-flight calls finish and new calls use a new connection", 
 test("calls above a GOAWAY's last stream ID fail as not executed", async () => {
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
-    const calls = [1, 2].map(() => transport.unary(store(peer.address), "/test/A", ONE, within()));
+    const calls = [1, 2].map(() => transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     const first = await connection.next(FRAME.HEADERS);
@@ -141,7 +144,9 @@ test("calls above a GOAWAY's last stream ID fail as not executed", async () => {
 test("a GOAWAY with an error fails all calls, and reports calls up to its last stream ID as possibly executed", async () => {
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
-    const calls = [1, 2].map(() => failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())));
+    const calls = [1, 2].map(() =>
+      failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()))
+    );
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     const first = await connection.next(FRAME.HEADERS);
@@ -158,7 +163,7 @@ test("a stream reset with REFUSED_STREAM fails as not executed, and with any oth
   await using peer = await startPeer();
   await withTransport({}, async (transport) => {
     for (const [code, isMaybeExecuted] of [[7, false], [8, true], [2, true], [11, true]] as const) {
-      const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+      const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
       await until(() => peer.connections.length === 1, "the connection");
       const connection = peer.connections[0] ?? assert.fail();
       connection.reset((await connection.next(FRAME.HEADERS)).streamId, code);
@@ -175,7 +180,7 @@ for (const rejectionFrame of ["REFUSED_STREAM", "GOAWAY"] as const) {
       const closed = Promise.withResolvers<WireStatus>();
       const responded = Promise.withResolvers<unknown>();
       const handlers = { onHeaders: responded.resolve, onMessage: () => {}, onClose: closed.resolve };
-      transport.stream(store(peer.address), "/test/A", handlers, within()).send(ONE);
+      transport.stream(store(peer.address), "/test/A", handlers, wireOptions()).send(ONE);
       await until(() => peer.connections.length === 1, "the connection");
       const connection = peer.connections[0] ?? assert.fail();
       const { streamId } = await connection.next(FRAME.HEADERS);
@@ -196,7 +201,7 @@ for (const closeMethod of ["fin", "rst"] as const) {
       const proxy = await startTcpProxy(listener.address);
       await withTransport({}, async (transport) => {
         const endpoint = store(proxy.address);
-        const unary = failureOf(transport.unary(endpoint, "/test/Hang", ONE, within()));
+        const unary = failureOf(transport.unary(endpoint, "/test/Hang", ONE, wireOptions()));
         const stream = collect(transport, endpoint, "/test/Echo");
         stream.stream.send(ONE);
         await until(() => calls.length === 2 && stream.messages.length === 1, "the calls arrived");
@@ -207,7 +212,7 @@ for (const closeMethod of ["fin", "rst"] as const) {
         assert.equal(status.origin, "transport");
         assert.equal(status.isMaybeExecuted, true);
         assert.deepEqual(error.connection, status.connection);
-        await transport.unary(endpoint, "/test/Echo", ONE, within());
+        await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
         assert.equal(proxy.accepted, 2);
       });
       await proxy.close();
@@ -219,7 +224,7 @@ test("a peer that closes right after accepting fails the calls without crashing 
   await using peer = await startPeer((connection) => connection.socket.destroy());
   await withTransport({}, async (transport) => {
     for (let attempt = 0; attempt < 5; attempt++) {
-      assertLost(await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())), false);
+      assertLost(await failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions())), false);
     }
     const stream = collect(transport, store(peer.address), "/test/A");
     assert.equal((await stream.closed).origin, "transport");
@@ -232,11 +237,11 @@ test("[RPC-004] [CFG-002] a keepalive ping detects a half-open connection while 
     const proxy = await startTcpProxy(listener.address);
     await withTransport({ pingIntervalMs: 50, pingTimeoutMs: 100 }, async (transport) => {
       const endpoint = store(proxy.address);
-      const call = failureOf(transport.unary(endpoint, "/test/Hang", ONE, within()));
+      const call = failureOf(transport.unary(endpoint, "/test/Hang", ONE, wireOptions()));
       await until(() => calls.length === 1, "the call arrived");
       proxy.freeze();
       assertLost(await call, true);
-      await transport.unary(endpoint, "/test/Echo", ONE, within());
+      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
       assert.equal(proxy.accepted, 2);
     });
     await proxy.close();
@@ -246,7 +251,7 @@ test("[RPC-004] [CFG-002] a keepalive ping detects a half-open connection while 
 test("calls to a slow peer stay open while it acknowledges pings", async () => {
   await using peer = await startPeer();
   await withTransport({ pingIntervalMs: 20, pingTimeoutMs: 5000 }, async (transport) => {
-    const call = transport.unary(store(peer.address), "/test/A", ONE, within());
+    const call = transport.unary(store(peer.address), "/test/A", ONE, wireOptions());
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     const { streamId } = await connection.next(FRAME.HEADERS);
@@ -261,7 +266,7 @@ test("[RPC-004] [CFG-002] PD is pinged less often than stores, because it closes
   try {
     await withTransport({ pingIntervalMs: 20 }, async (transport) => {
       const calls = [{ address: pd.address, kind: "pd" as const }, store(tikv.address)].map((endpoint) =>
-        failureOf(transport.unary(endpoint, "/test/A", ONE, within()))
+        failureOf(transport.unary(endpoint, "/test/A", ONE, wireOptions()))
       );
       await until(() => pd.connections.length + tikv.connections.length === 2, "both connections");
       const [pdConnection = assert.fail(), storeConnection = assert.fail()] = [
@@ -284,16 +289,16 @@ test("an idle connection is pinged before reuse, and the call reconnects if it i
     const proxy = await startTcpProxy(listener.address);
     await withTransport({ pingIntervalMs: 30, pingTimeoutMs: 200 }, async (transport) => {
       const endpoint = store(proxy.address);
-      await transport.unary(endpoint, "/test/Echo", ONE, within());
+      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
       await until(() => transport.stats().streams === 0, "idle");
       const idleSince = performance.now();
       await until(() => performance.now() - idleSince > 40, "idle for longer than the ping interval");
-      await transport.unary(endpoint, "/test/Echo", ONE, within());
+      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
       assert.equal(proxy.accepted, 1);
       const silentSince = performance.now();
       await until(() => performance.now() - silentSince > 40, "idle again");
       proxy.freeze();
-      const call = transport.unary(endpoint, "/test/Echo", Uint8Array.of(9), within());
+      const call = transport.unary(endpoint, "/test/Echo", Uint8Array.of(9), wireOptions());
       assert.equal(transport.stats().waitingCalls, usesConnectNode ? 0 : 1);
       assert.deepEqual((await call).message, Uint8Array.of(9));
       assert.equal(proxy.accepted, 2);
@@ -329,7 +334,7 @@ test("[RPC-008] [RPC-007] [OBS-020] [OBS-024] [OBS-031] an idle connection close
         openCall.stream.end();
         await openCall.closed;
         await until(() => transport.stats().sockets === 0, "the idle close");
-        await transport.unary(endpoint, "/test/Echo", ONE, within());
+        await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
         assert.deepEqual(events.map((event) => event.type === "connection" ? event.state : event.type), [
           "connecting",
           "ready",
@@ -349,10 +354,10 @@ test("[RPC-002] [CFG-001] [PD-005] each lane (connection pool slot) of an addres
     const proxy = await startTcpProxy(listener.address);
     await withTransport({}, async (transport) => {
       const lanes = [0, 1, 2, 3].map((lane) => store(proxy.address, lane));
-      await transport.unary(lanes[2] ?? assert.fail(), "/test/Echo", ONE, within());
+      await transport.unary(lanes[2] ?? assert.fail(), "/test/Echo", ONE, wireOptions());
       assert.equal(proxy.accepted, 1);
       for (let round = 0; round < 3; round++) {
-        await Promise.all(lanes.map((lane) => transport.unary(lane, "/test/Echo", ONE, within())));
+        await Promise.all(lanes.map((lane) => transport.unary(lane, "/test/Echo", ONE, wireOptions())));
       }
       assert.equal(proxy.accepted, 4);
       assert.equal(transport.stats().connections.ready, 4);
@@ -366,19 +371,19 @@ test("[RPC-003] closeAddress() with a connection version closes connections up t
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
       const endpoint = store(listener.address);
-      const first = failureOf(transport.unary(endpoint, "/test/Hang", ONE, within()));
+      const first = failureOf(transport.unary(endpoint, "/test/Hang", ONE, wireOptions()));
       await until(() => calls.length === 1, "the call arrived");
       transport.closeAddress(listener.address);
-      const old = await first;
-      assertLost(old, true);
-      const second = transport.unary(endpoint, "/test/Hang", ONE, within());
+      const oldCall = await first;
+      assertLost(oldCall, true);
+      const second = transport.unary(endpoint, "/test/Hang", ONE, wireOptions());
       await until(() => calls.length === 2, "the second call arrived");
-      transport.closeAddress(listener.address, old.connection?.version);
+      transport.closeAddress(listener.address, oldCall.connection?.version);
       assert.equal(transport.stats().streams, 1);
       transport.closeAddress("127.0.0.1:1", undefined);
-      const lost = failureOf(second);
-      transport.closeAddress(listener.address, (old.connection?.version ?? 0) + 1);
-      assertLost(await lost, true);
+      const callError = failureOf(second);
+      transport.closeAddress(listener.address, (oldCall.connection?.version ?? 0) + 1);
+      assertLost(await callError, true);
     }));
 });
 
@@ -387,7 +392,7 @@ test("concurrent calls share one dial, and all fail if the dial fails", async ()
   await withTransport({}, async (transport) => {
     const calls = Array.from(
       { length: 10_000 },
-      () => failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())),
+      () => failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions())),
     );
     await until(() => peer.connections.length === 1, "the connection");
     assert.equal(transport.stats().waitingCalls, 10_000);
@@ -414,7 +419,7 @@ test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls f
   await withTransport({ environment, observer: (event) => events.push(event) }, async (transport) => {
     const dials = (): number =>
       events.filter((event) => event.type === "connection" && event.state === "connecting").length;
-    const call = () => failureOf(transport.unary(store(listener.address), "/test/A", ONE, within()));
+    const call = () => failureOf(transport.unary(store(listener.address), "/test/A", ONE, wireOptions()));
     assertLost(await call(), false);
     assertLost(await call(), false);
     assert.equal(dials(), 2);
@@ -430,7 +435,7 @@ test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls f
 test("[RPC-004] a dial fails after connectTimeoutMs if the peer sends no SETTINGS", async () => {
   await using peer = await startPeer(() => {});
   await withTransport({ connectTimeoutMs: 100 }, async (transport) => {
-    const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+    const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
     assertLost(error, false);
     assert.ok(error.message.includes("SETTINGS"), error.message);
   });
@@ -440,11 +445,11 @@ test("a deadline or abort ends the wait for a connection without canceling the d
   await using peer = await startPeer(() => {});
   await withTransport({}, async (transport) => {
     const endpoint = store(peer.address);
-    const timedOut = await failureOf(transport.unary(endpoint, "/test/A", ONE, within(30)));
-    assert.equal(timedOut.kind, "timeout");
-    assert.equal(timedOut.isMaybeExecuted, false);
+    const timeoutError = await failureOf(transport.unary(endpoint, "/test/A", ONE, wireOptions(30)));
+    assert.equal(timeoutError.kind, "timeout");
+    assert.equal(timeoutError.isMaybeExecuted, false);
     const controller = new AbortController();
-    const aborted = transport.unary(endpoint, "/test/A", ONE, within(20_000, controller.signal));
+    const aborted = transport.unary(endpoint, "/test/A", ONE, wireOptions(20_000, controller.signal));
     const connectPromise = transport.connect(
       endpoint,
       Deadline.after(systemClock, 20_000, controller.signal),
@@ -480,11 +485,11 @@ test("resolve() runs for each dial, and its error fails the call", async () => {
         return await Promise.resolve({ host: "127.0.0.1", port });
       },
     }, async (transport) => {
-      await transport.unary(store("tikv-0:20160"), "/test/Echo", ONE, within());
+      await transport.unary(store("tikv-0:20160"), "/test/Echo", ONE, wireOptions());
       transport.closeAddress("tikv-0:20160");
-      await transport.unary({ address: "tikv-0:20160", kind: "pd" }, "/test/Echo", ONE, within());
+      await transport.unary({ address: "tikv-0:20160", kind: "pd" }, "/test/Echo", ONE, wireOptions());
       assert.deepEqual(resolved, ["store tikv-0:20160", "pd tikv-0:20160"]);
-      assertLost(await failureOf(transport.unary(store("gone:1"), "/test/Echo", ONE, within())), false);
+      assertLost(await failureOf(transport.unary(store("gone:1"), "/test/Echo", ONE, wireOptions())), false);
       assert.equal(calls.length, 0);
     });
   });
@@ -495,18 +500,20 @@ test("[RPC-036] close() fails in-flight, queued and subsequent calls with a clos
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
       const silentPeer = await startPeer(() => {});
-      const inFlight = failureOf(transport.unary(store(listener.address), "/test/Hang", ONE, within()));
-      const waiting = failureOf(transport.unary(store(silentPeer.address), "/test/A", ONE, within()));
+      const inFlight = failureOf(transport.unary(store(listener.address), "/test/Hang", ONE, wireOptions()));
+      const pendingCalls = failureOf(
+        transport.unary(store(silentPeer.address), "/test/A", ONE, wireOptions()),
+      );
       const stream = collect(transport, store(listener.address), "/test/Hang");
       await until(() => calls.length === 2, "the calls arrived");
       await Promise.all([transport.close(), transport.close()]);
       assert.deepEqual(
-        [await inFlight, await waiting].map(({ kind, isMaybeExecuted }) => ({ kind, isMaybeExecuted })),
+        [await inFlight, await pendingCalls].map(({ kind, isMaybeExecuted }) => ({ kind, isMaybeExecuted })),
         [{ kind: "closed", isMaybeExecuted: true }, { kind: "closed", isMaybeExecuted: false }],
       );
       assert.equal((await stream.closed).origin, "transport");
       const afterCloseError = await failureOf(
-        transport.unary(store(listener.address), "/test/Echo", ONE, within()),
+        transport.unary(store(listener.address), "/test/Echo", ONE, wireOptions()),
       );
       assert.equal(afterCloseError.kind, "closed");
       await assert.rejects(transport.connect(store(listener.address), deadlineOf()), { kind: "closed" });

@@ -9,8 +9,8 @@ import { concatBytes } from "../../src/bytes/concat.ts";
 import { TikvError } from "../../src/errors.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
 import { FRAME, PeerConnection, startPeer, uint32 } from "../helpers/h2_peer.ts";
-import { mutated } from "../helpers/mutations.ts";
-import { store, within, withTransport } from "../helpers/wire.ts";
+import { randomMutation } from "../helpers/mutations.ts";
+import { store, wireOptions, withTransport } from "../helpers/wire.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
 
 const RESPONSES = 60;
@@ -52,13 +52,13 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
         const { streamId } = await connection.next(FRAME.HEADERS);
         responded.add(connection);
         // Closing the connection ends any call that the mutated response leaves open.
-        connection.socket.end(mutated(random, samplesOf(streamId)));
+        connection.socket.end(randomMutation(random, samplesOf(streamId)));
       })().catch(() => {});
     });
     for (let i = 0; i < RESPONSES; i++) {
       await withTransport({}, async (transport) => {
         try {
-          await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
+          await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), wireOptions());
           counts.replies++;
         } catch (error) {
           assert.ok(TikvError.is(error), `response ${i} of seed ${seed}: ${String(error)}`);

@@ -14,7 +14,7 @@ import {
   echoService,
   failureOf,
   store,
-  within,
+  wireOptions,
   withListener,
   withTransport,
 } from "../helpers/wire.ts";
@@ -42,7 +42,7 @@ async function errorOfResponse(respond: (peer: PeerConnection, streamId: number)
   await using peer = await startPeer();
   let error: RpcError | undefined;
   await withTransport({}, async (transport) => {
-    const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+    const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     respond(connection, (await connection.next(FRAME.HEADERS)).streamId);
@@ -59,7 +59,7 @@ test("a call to an HTTP/1 server fails with a protocol error that includes the s
     http.createServer((_request, response) => response.end("hello")),
     (address) =>
       withTransport({}, async (transport) => {
-        const error = await failureOf(transport.unary(store(address), "/test/A", ONE, within()));
+        const error = await failureOf(transport.unary(store(address), "/test/A", ONE, wireOptions()));
         assert.equal(error.kind, "protocol");
         assert.equal(error.isMaybeExecuted, false);
         assert.match(error.message, /HTTP\/1\.1 400.*not a gRPC server/);
@@ -71,7 +71,7 @@ test("a call to a non-HTTP server fails with a protocol error that includes the 
   const server = net.createServer((socket) => socket.once("data", () => socket.write("220 mail ready\r\n")));
   await withServer(server, (address) =>
     withTransport({}, async (transport) => {
-      const error = await failureOf(transport.unary(store(address), "/test/A", ONE, within()));
+      const error = await failureOf(transport.unary(store(address), "/test/A", ONE, wireOptions()));
       assert.equal(error.kind, "protocol");
       assert.match(error.message, /"220 mail ready".*not a gRPC server/);
     }));
@@ -83,7 +83,7 @@ test("a binary non-HTTP/2 response fails with a protocol error that includes its
   );
   await withServer(server, (address) =>
     withTransport({}, async (transport) => {
-      const error = await failureOf(transport.unary(store(address), "/test/A", ONE, within()));
+      const error = await failureOf(transport.unary(store(address), "/test/A", ONE, wireOptions()));
       assert.equal(error.kind, "protocol");
       assert.match(error.message, /ff fe 00 01/);
     }));
@@ -205,7 +205,7 @@ test("a status that arrives before the client half-closes closes the stream", as
       const stream = transport.stream(store(peer.address), "/test/A", {
         onMessage(): void {},
         onClose: (status) => resolve(status.code),
-      }, within());
+      }, wireOptions());
       stream.send(ONE);
     });
     await until(() => peer.connections.length === 1, "the connection");
@@ -231,11 +231,11 @@ test("the transport stays usable after a protocol error", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       assert.equal(
-        (await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()))).kind,
+        (await failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()))).kind,
         "protocol",
       );
       await peer.close();
-      await transport.unary(store(listener.address), "/test/Echo", ONE, within());
+      await transport.unary(store(listener.address), "/test/Echo", ONE, wireOptions());
     }));
 });
 
@@ -248,7 +248,7 @@ test("onOutdated fires when the peer raises the initial window of an open stream
       onMessage: () => {},
       onOutdated: () => outdatedCount++,
       onClose: (status) => closed.push(status),
-    }, within());
+    }, wireOptions());
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
     await connection.next(FRAME.HEADERS);
@@ -274,13 +274,13 @@ test("mayStall() is true only in Bun, and only if the peer's initial flow-contro
     );
     await withTransport({}, async (transport) => {
       assert.equal(transport.mayStall?.(peer.address), isBun);
-      await transport.connect(store(peer.address), within().deadline);
+      await transport.connect(store(peer.address), wireOptions().deadline);
       let isOutdated = false;
       transport.stream(store(peer.address), "/test/Hang", {
         onMessage: () => {},
         onOutdated: () => isOutdated = true,
         onClose: () => {},
-      }, within());
+      }, wireOptions());
       // A later window increase does not change mayStall(), because the next connection would start with the
       // small window again.
       peer.connections[0]?.settings([INITIAL_WINDOW_SIZE, 16 * 1024 * 1024]);

@@ -13,7 +13,7 @@ import {
   echoService,
   failureOf,
   store,
-  within,
+  wireOptions,
   withListener,
   withTransport,
 } from "../helpers/wire.ts";
@@ -32,7 +32,9 @@ test("listening on a port in use fails with an error that includes the port", as
 test("an unknown method returns UNIMPLEMENTED, even while the client is still sending", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
-      const error = await failureOf(transport.unary(store(listener.address), "/test/Nope", ONE, within()));
+      const error = await failureOf(
+        transport.unary(store(listener.address), "/test/Nope", ONE, wireOptions()),
+      );
       assert.deepEqual([error.kind, error.code], ["unsupported", GRPC.UNIMPLEMENTED]);
       const stream = collect(transport, store(listener.address), "/test/Nope");
       stream.stream.send(new Uint8Array(300_000));
@@ -53,7 +55,7 @@ test("an exception in a service fails the call with UNKNOWN and the exception's 
   await withListener(service, {}, (listener) =>
     withTransport({}, async (transport) => {
       for (const [path, text] of [["/test/Now", /at once/], ["/test/Later", /at the message/]] as const) {
-        const error = await failureOf(transport.unary(store(listener.address), path, ONE, within()));
+        const error = await failureOf(transport.unary(store(listener.address), path, ONE, wireOptions()));
         assert.equal(error.code, GRPC.UNKNOWN);
         assert.match(error.message, text);
       }
@@ -67,7 +69,7 @@ test("an oversized request fails with RESOURCE_EXHAUSTED", async () => {
     (listener) =>
       withTransport({}, async (transport) => {
         const error = await failureOf(
-          transport.unary(store(listener.address), "/test/Echo", new Uint8Array(11), within()),
+          transport.unary(store(listener.address), "/test/Echo", new Uint8Array(11), wireOptions()),
         );
         assert.deepEqual([error.code, error.origin], [GRPC.RESOURCE_EXHAUSTED, "peer"]);
       }),
@@ -142,19 +144,19 @@ test("a call's signal aborts on cancellation, deadline and connection loss, but 
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
       const endpoint = store(listener.address);
-      await transport.unary(endpoint, "/test/Echo", ONE, within());
-      const cancelled = collect(transport, endpoint, "/test/Hang");
-      const timedOut = collect(transport, endpoint, "/test/Hang", within(60));
-      const lost = collect(transport, endpoint, "/test/Hang");
+      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
+      const cancelledCall = collect(transport, endpoint, "/test/Hang");
+      const timedOutCall = collect(transport, endpoint, "/test/Hang", wireOptions(60));
+      const disconnectedCall = collect(transport, endpoint, "/test/Hang");
       await until(() => calls.length === 4, "the calls arrived");
       const signals = calls.map((call) => call.signal);
-      cancelled.stream.cancel(new Error("enough"));
+      cancelledCall.stream.cancel(new Error("enough"));
       await until(() => signals[1]?.aborted === true, "the cancel arrived");
-      await timedOut.closed;
+      await timedOutCall.closed;
       await until(() => signals[2]?.aborted === true, "the deadline arrived");
       assert.equal(signals[3]?.aborted, false);
       listener.disconnectAll();
-      await lost.closed;
+      await disconnectedCall.closed;
       await until(() => signals[3]?.aborted === true, "the loss arrived");
       assert.equal(signals[0]?.aborted, false);
     }));
@@ -173,7 +175,7 @@ test("onEnd is called when the client half-closes", async () => {
   await withListener(service, {}, (listener) =>
     withTransport({}, async (transport) => {
       const endpoint = store(listener.address);
-      await transport.unary(endpoint, "/test/Half", ONE, within());
+      await transport.unary(endpoint, "/test/Half", ONE, wireOptions());
       assert.deepEqual(endedPaths, ["/test/Half"]);
     }));
 });
@@ -183,14 +185,14 @@ test("disconnectAll() drops connections and keeps listening; close() stops liste
   const listener = await listenHttp2(echoService(calls));
   await withTransport({}, async (transport) => {
     const endpoint = store(listener.address);
-    const first = failureOf(transport.unary(endpoint, "/test/Hang", ONE, within()));
+    const first = failureOf(transport.unary(endpoint, "/test/Hang", ONE, wireOptions()));
     await until(() => calls.length === 1, "the call arrived");
     listener.disconnectAll();
     assertLost(await first, true);
-    await transport.unary(endpoint, "/test/Echo", ONE, within());
+    await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
     await Promise.all([listener.close(), listener.close()]);
     await until(() => transport.stats().sockets === 0, "the connection is gone");
-    assertLost(await failureOf(transport.unary(endpoint, "/test/Echo", ONE, within())), false);
+    assertLost(await failureOf(transport.unary(endpoint, "/test/Echo", ONE, wireOptions())), false);
   });
 });
 

@@ -8,7 +8,7 @@ import type { TransportTlsMaterial, TransportTlsOptions } from "../../src/rpc/ht
 import { createAuthority } from "../helpers/certificates.ts";
 import { startPeer } from "../helpers/h2_peer.ts";
 import { until } from "../helpers/until.ts";
-import { echoService, failureOf, store, within, withListener, withTransport } from "../helpers/wire.ts";
+import { echoService, failureOf, store, wireOptions, withListener, withTransport } from "../helpers/wire.ts";
 
 const authority = createAuthority("Cluster CA");
 const otherAuthority = createAuthority("Another CA");
@@ -19,7 +19,7 @@ const ONE = Uint8Array.of(1);
 
 async function assertEcho(address: string, tls: TransportTlsOptions | undefined): Promise<void> {
   await withTransport({ tls }, async (transport) => {
-    const response = await transport.unary(store(address), "/test/Echo", ONE, within());
+    const response = await transport.unary(store(address), "/test/Echo", ONE, wireOptions());
     assert.deepEqual(response.message, ONE);
   });
 }
@@ -27,7 +27,7 @@ async function assertEcho(address: string, tls: TransportTlsOptions | undefined)
 async function echoError(address: string, tls: TransportTlsOptions | undefined): Promise<RpcError> {
   let error: RpcError | undefined;
   await withTransport({ tls }, async (transport) => {
-    error = await failureOf(transport.unary(store(address), "/test/Echo", ONE, within()));
+    error = await failureOf(transport.unary(store(address), "/test/Echo", ONE, wireOptions()));
   });
   return error ?? assert.fail();
 }
@@ -100,14 +100,14 @@ test("resolve() can set the server name per address", async () => {
   await withListener(echoService(), { tls: namedIdentity }, (listener) => {
     const target = { host: "127.0.0.1", port: Number(listener.address.split(":")[1]), serverName: "tikv-7" };
     return withTransport({ tls: { ca }, resolve: () => target }, async (transport) => {
-      await transport.unary(store("tikv-7:20160"), "/test/Echo", ONE, within());
+      await transport.unary(store("tikv-7:20160"), "/test/Echo", ONE, wireOptions());
     });
   });
 });
 
 test("an expired server certificate is rejected", async () => {
-  const expired = authority.issue({ ips: ["127.0.0.1"], isExpired: true });
-  await withListener(echoService(), { tls: expired }, async (listener) => {
+  const expiredIdentity = authority.issue({ ips: ["127.0.0.1"], isExpired: true });
+  await withListener(echoService(), { tls: expiredIdentity }, async (listener) => {
     assert.equal((await echoError(listener.address, { ca })).kind, "tls");
   });
 });
@@ -151,7 +151,7 @@ test("[CFG-020] reload() is called for each connection, and a new CA takes effec
     { tls: server },
     (listener) =>
       withTransport({ tls: { reload } }, async (transport) => {
-        const call = () => transport.unary(store(listener.address), "/test/Echo", ONE, within());
+        const call = () => transport.unary(store(listener.address), "/test/Echo", ONE, wireOptions());
         assertTlsError(await failureOf(call()), /not issued by the given CA/);
         material = { ca };
         await call();
@@ -166,14 +166,14 @@ test("[CFG-020] reload() is called for each connection, and a new CA takes effec
 });
 
 test("a call fails with kind tls and a cause if reload() throws or returns a certificate without a key", async () => {
-  const fault = new Error("no such file");
+  const readError = new Error("no such file");
   const reloadError = await echoError("127.0.0.1:1", {
     reload: () => {
-      throw fault;
+      throw readError;
     },
   });
   assert.equal(reloadError.kind, "tls");
-  assert.equal(reloadError.cause, fault);
+  assert.equal(reloadError.cause, readError);
   const missingKeyError = await echoError("127.0.0.1:1", { reload: () => ({ cert: client.cert }) });
   assert.equal(missingKeyError.kind, "tls");
   assert.ok(missingKeyError.cause instanceof TypeError);

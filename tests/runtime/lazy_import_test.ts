@@ -13,7 +13,7 @@ class SlowLoadingClock extends ManualClock implements Clock {
   override pauseFor<T>(work: Promise<T>): Promise<T> {
     return super.pauseFor(work.finally(async () => {
       const before = this.now();
-      for (let turn = 0; turn < 50; turn++) await nextTurn();
+      for (let tick = 0; tick < 50; tick++) await nextTurn();
       assert.equal(this.now(), before);
       this.loads++;
     }));

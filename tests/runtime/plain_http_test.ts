@@ -29,17 +29,17 @@ test("PD serves HTTP/1.1 and gRPC on one port", async () => {
 });
 
 test("[RPC-005] PD with mutual TLS serves HTTP/1.1, HTTP/2 and gRPC on one port, and requires a certificate", async () => {
-  const authority = createAuthority();
-  const server = authority.issue({ ips: ["127.0.0.1"] });
-  const client = authority.issue({ commonName: "client" });
-  await using cluster = await Playground.start({ ports: { tls: { ...server, ca: authority.cert } } });
+  const ca = createAuthority();
+  const server = ca.issue({ ips: ["127.0.0.1"] });
+  const client = ca.issue({ commonName: "client" });
+  await using cluster = await Playground.start({ ports: { tls: { ...server, ca: ca.cert } } });
   const url = cluster.members()[0]?.url ?? "";
-  const tls = { ca: authority.cert, cert: client.cert, key: client.key };
+  const tls = { ca: ca.cert, cert: client.cert, key: client.key };
   const pd = await Pd.connect(url, { tls });
   const clusterId = new RegExp(`"cluster_id":${pd.clusterId}`);
   assert.match(await getByHttp1(url, tls), clusterId);
   assert.match(await getByHttp2(url, tls), clusterId);
-  await assert.rejects(getByHttp1(url, { ca: authority.cert }));
+  await assert.rejects(getByHttp1(url, { ca: ca.cert }));
   await pd.close();
 });
 

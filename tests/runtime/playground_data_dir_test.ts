@@ -29,7 +29,7 @@ import { checkHistory, writeHistory } from "../compat/data_dir/history.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { leaveLock } from "../helpers/orphan_locks.ts";
 
-const SLOW = { timeout: 120_000 };
+const LONG_TIMEOUT = { timeout: 120_000 };
 const TEXT = { key: codec.utf8, value: codec.utf8 };
 
 const walOf = (dataDir: string): string => join(dataDir, "playground.wal");
@@ -60,12 +60,12 @@ async function assertStartFails(
   assert.deepEqual(contentsOf(options.dataDir), before);
 }
 
-test("a restart replays all state from the WAL", SLOW, async () => {
+test("a restart replays all state from the WAL", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   await checkHistory(file("a/b"), await writeHistory(file("a/b")));
 });
 
-test("compaction keeps all state and bounds the WAL's size", SLOW, async () => {
+test("compaction keeps all state and bounds the WAL's size", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const tokens = await writeHistory(dataDir);
@@ -76,7 +76,7 @@ test("compaction keeps all state and bounds the WAL's size", SLOW, async () => {
   await checkHistory(dataDir, tokens);
 });
 
-test("each change is written to the WAL before its call returns", SLOW, async () => {
+test("each change is written to the WAL before its call returns", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   let copies = 0;
   const readAfterCrash = <T>(read: Parameters<typeof withPlayground<T>>[1]): Promise<T> => {
@@ -108,22 +108,22 @@ test("each change is written to the WAL before its call returns", SLOW, async ()
   });
 });
 
-test("API V1 column families and region boundary encoding survive a restart", SLOW, async () => {
+test("API V1 column families and region boundary encoding survive a restart", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
-  const families = ["default", "lock", "write"] as const;
+  const columnFamilies = ["default", "lock", "write"] as const;
   await withPlayground({ dataDir }, async ({ raw }) => {
-    for (const columnFamily of families) await raw.with({ columnFamily }).put("a", columnFamily);
+    for (const columnFamily of columnFamilies) await raw.with({ columnFamily }).put("a", columnFamily);
   });
   await withPlayground({ dataDir }, async ({ raw }, cluster) => {
     assert.deepEqual(cluster.encodeKey("m"), new Uint8Array([0x6d]));
-    for (const columnFamily of families) {
+    for (const columnFamily of columnFamilies) {
       assert.equal(await raw.with({ columnFamily }).sub("", TEXT).get("a"), columnFamily);
     }
   });
 });
 
-test("timestamps increase and locks expire after a restart with an earlier clock", SLOW, async () => {
+test("timestamps increase and locks expire after a restart with an earlier clock", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const lastTs = await withPlayground({ dataDir, dataMode: "txn", services: {} }, async (client, cluster) => {
@@ -145,7 +145,7 @@ test("timestamps increase and locks expire after a restart with an earlier clock
 
 test(
   "a connected client and its change feed continue after the playground restarts on the same in-memory network",
-  SLOW,
+  LONG_TIMEOUT,
   async () => {
     await using file = await temporaryFiles();
     const dataDir = file("data");
@@ -172,65 +172,77 @@ test(
   },
 );
 
-test("each directory has a distinct cluster ID and rejects changes to immutable options", SLOW, async () => {
-  await using file = await temporaryFiles();
-  const dataDir = file("data");
-  const options = { apiVersion: 2, stores: 3, seed: 1, splitKeys: ["m"], keyspaces: ["one"] } as const;
-  const id = await withPlayground({ ...options, dataDir }, (_, cluster) => cluster.clusterId);
-  assert.notEqual(
-    await withPlayground({ ...options, dataDir: file("other") }, (_, playground) => playground.clusterId),
-    id,
-  );
-  assert.equal(await withPlayground({ ...options, dataDir }, (_, cluster) => cluster.clusterId), id);
-  await assertStartFails({ dataDir, apiVersion: 1 }, /^RangeError: .*created with API version v2, not v1/);
-  await assertStartFails({ dataDir, stores: 1 }, /store count 3, not 1/);
-  await assertStartFails({ dataDir, stores: 3, replicas: 1 }, /replica count 3, not 1/);
-  await assertStartFails({ dataDir, clusterId: 5n }, new RegExp(`cluster ID ${id}, not 5`));
-  const { code, err } = await tikv("playground", "--data-dir", dataDir, "--api-version", "v1");
-  assert.deepEqual([code, err.includes("created with API version v2, not v1")], [2, true]);
-  await withPlayground({ dataDir, replicas: 3, keyspaces: ["two", "one"] }, async ({ pd }) => {
-    assert.deepEqual(await Array.fromAsync(pd.keyspaces.list(), ({ name }) => name), [
-      "DEFAULT",
-      "one",
-      "two",
-    ]);
-  });
-});
+test(
+  "each directory has a distinct cluster ID and rejects changes to immutable options",
+  LONG_TIMEOUT,
+  async () => {
+    await using file = await temporaryFiles();
+    const dataDir = file("data");
+    const options = { apiVersion: 2, stores: 3, seed: 1, splitKeys: ["m"], keyspaces: ["one"] } as const;
+    const id = await withPlayground({ ...options, dataDir }, (_, cluster) => cluster.clusterId);
+    assert.notEqual(
+      await withPlayground({ ...options, dataDir: file("other") }, (_, playground) => playground.clusterId),
+      id,
+    );
+    assert.equal(await withPlayground({ ...options, dataDir }, (_, cluster) => cluster.clusterId), id);
+    await assertStartFails({ dataDir, apiVersion: 1 }, /^RangeError: .*created with API version v2, not v1/);
+    await assertStartFails({ dataDir, stores: 1 }, /store count 3, not 1/);
+    await assertStartFails({ dataDir, stores: 3, replicas: 1 }, /replica count 3, not 1/);
+    await assertStartFails({ dataDir, clusterId: 5n }, new RegExp(`cluster ID ${id}, not 5`));
+    const { code, err } = await tikv("playground", "--data-dir", dataDir, "--api-version", "v1");
+    assert.deepEqual([code, err.includes("created with API version v2, not v1")], [2, true]);
+    await withPlayground({ dataDir, replicas: 3, keyspaces: ["two", "one"] }, async ({ pd }) => {
+      assert.deepEqual(await Array.fromAsync(pd.keyspaces.list(), ({ name }) => name), [
+        "DEFAULT",
+        "one",
+        "two",
+      ]);
+    });
+  },
+);
 
-test("a directory with unrelated files is rejected, but placeholder files are allowed", SLOW, async () => {
-  await using file = await temporaryFiles();
-  const dataDir = file("data");
-  mkdirSync(dataDir);
-  for (const name of [".gitkeep", "playground.wal.tmp", "notes.txt"]) {
-    writeFileSync(join(dataDir, name), "mine");
-  }
-  await assertStartFails({ dataDir }, /contains "notes.txt" but no playground data/);
-  await assert.rejects(Playground.start({ dataDir: join(dataDir, "notes.txt") }), /is not a directory/);
-  await assert.rejects(Playground.start({ dataDir: "" }), RangeError);
-  rmSync(join(dataDir, "notes.txt"));
-  assert.deepEqual(await rawKeys(dataDir), []);
-  assert.deepEqual(readdirSync(dataDir).sort(), [".gitkeep", "playground.wal"]);
-  writeFileSync(walOf(dataDir), "a file of another program, with the same name");
-  await assertStartFails({ dataDir }, /not a playground log/);
-});
+test(
+  "a directory with unrelated files is rejected, but placeholder files are allowed",
+  LONG_TIMEOUT,
+  async () => {
+    await using file = await temporaryFiles();
+    const dataDir = file("data");
+    mkdirSync(dataDir);
+    for (const name of [".gitkeep", "playground.wal.tmp", "notes.txt"]) {
+      writeFileSync(join(dataDir, name), "mine");
+    }
+    await assertStartFails({ dataDir }, /contains "notes.txt" but no playground data/);
+    await assert.rejects(Playground.start({ dataDir: join(dataDir, "notes.txt") }), /is not a directory/);
+    await assert.rejects(Playground.start({ dataDir: "" }), RangeError);
+    rmSync(join(dataDir, "notes.txt"));
+    assert.deepEqual(await rawKeys(dataDir), []);
+    assert.deepEqual(readdirSync(dataDir).sort(), [".gitkeep", "playground.wal"]);
+    writeFileSync(walOf(dataDir), "a file of another program, with the same name");
+    await assertStartFails({ dataDir }, /not a playground log/);
+  },
+);
 
-test("a second playground cannot open the directory by any path until the first closes", SLOW, async () => {
-  await using file = await temporaryFiles();
-  const dataDir = file("data");
-  const starts = await Promise.allSettled([1, 2, 3].map(() => Playground.start({ dataDir })));
-  const started = starts.flatMap((start) => start.status === "fulfilled" ? [start.value] : []);
-  try {
-    assert.equal(started.length, 1);
-    symlinkSync(dataDir, file("link"), "junction");
-    await assertStartFails({ dataDir: file("link") }, /in use by another playground in this process/);
-  } finally {
-    for (const cluster of started) await cluster.close();
-  }
-  assert.deepEqual(await rawKeys(file("link")), []);
-});
+test(
+  "a second playground cannot open the directory by any path until the first closes",
+  LONG_TIMEOUT,
+  async () => {
+    await using file = await temporaryFiles();
+    const dataDir = file("data");
+    const starts = await Promise.allSettled([1, 2, 3].map(() => Playground.start({ dataDir })));
+    const started = starts.flatMap((start) => start.status === "fulfilled" ? [start.value] : []);
+    try {
+      assert.equal(started.length, 1);
+      symlinkSync(dataDir, file("link"), "junction");
+      await assertStartFails({ dataDir: file("link") }, /in use by another playground in this process/);
+    } finally {
+      for (const cluster of started) await cluster.close();
+    }
+    assert.deepEqual(await rawKeys(file("link")), []);
+  },
+);
 
 test("a Unix socket lock is held while its process runs, and can be acquired after SIGKILL", {
-  ...SLOW,
+  ...LONG_TIMEOUT,
   skip: process.platform === "win32" && "Windows locks with a named pipe",
 }, async () => {
   await using file = await temporaryFiles();
@@ -254,7 +266,7 @@ test("a Unix socket lock is held while its process runs, and can be acquired aft
   await unlock();
 });
 
-test("a torn tail is dropped, and later writes follow the last complete record", SLOW, async () => {
+test("a torn tail is dropped, and later writes follow the last complete record", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const walBytes = await withPlayground({ dataDir }, async ({ raw }) => {
@@ -267,9 +279,9 @@ test("a torn tail is dropped, and later writes follow the last complete record",
   appendFileSync(walOf(dataDir), new Uint8Array(4_096));
   await withPlayground({ dataDir }, ({ raw }) => raw.put("c", "1"));
   assert.deepEqual(await rawKeys(dataDir), ["a", "b", "c"]);
-  const damaged = readFileSync(walOf(dataDir));
+  const corruptWal = readFileSync(walOf(dataDir));
   const offset = snapshotEndOf(dataDir);
-  writeFileSync(walOf(dataDir), damaged.fill(0x7f, offset, offset + 4));
+  writeFileSync(walOf(dataDir), corruptWal.fill(0x7f, offset, offset + 4));
   await assertStartFails(
     { dataDir },
     new RegExp(`corrupt at byte ${offset}: .* truncate the file to ${offset} bytes`),
@@ -278,7 +290,7 @@ test("a torn tail is dropped, and later writes follow the last complete record",
 
 test(
   "truncation after the snapshot is treated as a torn tail, and any other corruption is an error",
-  SLOW,
+  LONG_TIMEOUT,
   async () => {
     await using file = await temporaryFiles();
     const path = file("wal");
@@ -323,19 +335,19 @@ test(
 );
 
 for (
-  const [description, damage] of [
+  const [description, corrupt] of [
     ["deleted or replaced", (dataDir: string) => rmSync(dataDir, { recursive: true })],
     ["modified by another process", (dataDir: string) => appendFileSync(walOf(dataDir), "x")],
   ] as const
 ) {
-  test(`no write is acknowledged after the log was ${description}`, SLOW, async () => {
+  test(`no write is acknowledged after the log was ${description}`, LONG_TIMEOUT, async () => {
     await using file = await temporaryFiles();
     const [dataDir, clock, message] = [file("data"), new ManualClock(), new RegExp(description)];
     const errors: Error[] = [];
     const cluster = await Playground.start({ dataDir, clock, onStorageError: (error) => errors.push(error) });
     const client = await connect(cluster, { timeoutMs: 2_000 });
     await clock.run(client.raw.put("a", "1"));
-    damage(dataDir);
+    corrupt(dataDir);
     await assert.rejects(clock.run(client.raw.put("a", "2")), { kind: "undetermined", message });
     await assert.rejects(clock.run(client.raw.get("a")), message);
     await assert.rejects(cluster.split("m"), message);
@@ -346,7 +358,7 @@ for (
   });
 }
 
-test("a failed compaction leaves the old log complete", SLOW, async () => {
+test("a failed compaction leaves the old log complete", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const tempWalPath = `${walOf(dataDir)}.tmp`;
@@ -373,23 +385,23 @@ test("a failed compaction leaves the old log complete", SLOW, async () => {
 
 test("compaction fails after the directory is renamed, and does not overwrite a new WAL at the old path", async () => {
   await using file = await temporaryFiles();
-  const [old, current] = [new WalFile(walOf(file("data"))), new WalFile(walOf(file("data")))];
+  const [oldWal, currentWal] = [new WalFile(walOf(file("data"))), new WalFile(walOf(file("data")))];
   mkdirSync(file("data"));
-  old.rewrite([Uint8Array.of(1)]);
+  oldWal.rewrite([Uint8Array.of(1)]);
   renameSync(file("data"), file("moved"));
   mkdirSync(file("data"));
-  current.rewrite([Uint8Array.of(2)]);
+  currentWal.rewrite([Uint8Array.of(2)]);
   const before = contentsOf(file("data"));
   try {
-    assert.throws(() => old.rewrite([Uint8Array.of(3)]), /was moved or replaced/);
+    assert.throws(() => oldWal.rewrite([Uint8Array.of(3)]), /was moved or replaced/);
     assert.deepEqual(contentsOf(file("data")), before);
   } finally {
-    old.close();
-    current.close();
+    oldWal.close();
+    currentWal.close();
   }
 });
 
-test("keyspace-level GC collects old versions even if raw data was written first", SLOW, async () => {
+test("keyspace-level GC collects old versions even if raw data was written first", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   await withPlayground({ dataDir, apiVersion: 2 }, async ({ raw }, cluster) => {

@@ -49,17 +49,17 @@ test("a playground on TCP ports serves plaintext HTTP/2", async () => {
 });
 
 test("a playground on TCP ports serves TLS, and requires client certificates if it has a CA", async () => {
-  const authority = createAuthority();
-  const server = authority.issue({ ips: ["127.0.0.1"] });
-  const client = authority.issue({ commonName: "client" });
+  const ca = createAuthority();
+  const server = ca.issue({ ips: ["127.0.0.1"] });
+  const client = ca.issue({ commonName: "client" });
   {
     await using cluster = await Playground.start({ ports: { tls: { cert: server.cert, key: server.key } } });
-    await roundTrip(cluster, { ca: authority.cert });
+    await roundTrip(cluster, { ca: ca.cert });
   }
-  const tls = { cert: server.cert, key: server.key, ca: authority.cert };
+  const tls = { cert: server.cert, key: server.key, ca: ca.cert };
   await using cluster = await Playground.start({ ports: { tls } });
-  await roundTrip(cluster, { ca: authority.cert, cert: client.cert, key: client.key });
-  await assert.rejects(roundTrip(cluster, { ca: authority.cert }));
+  await roundTrip(cluster, { ca: ca.cert, cert: client.cert, key: client.key });
+  await assert.rejects(roundTrip(cluster, { ca: ca.cert }));
 });
 
 test("[TST-006] a store stops, restarts on the same port, and moves to a new port", async () => {
@@ -213,8 +213,8 @@ test("a store serves its configuration over HTTP while it is running", async () 
   const url = `http://${first.statusAddress}`;
   const config = await (await fetch(`${url}/config`)).json();
   assert.deepEqual(config.storage, { "api-version": 2, "enable-ttl": true, "max-key-size": 8192 });
-  const unknown = await fetch(`${url}/nothing`);
-  assert.deepEqual([unknown.status, await unknown.text()], [404, ""]);
+  const notFoundResponse = await fetch(`${url}/nothing`);
+  assert.deepEqual([notFoundResponse.status, await notFoundResponse.text()], [404, ""]);
   await cluster.stopStore(first.id);
   await assert.rejects(fetch(`${url}/status`));
   await cluster.startStore(first.id);

@@ -22,7 +22,7 @@ import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
 import { until } from "../helpers/until.ts";
-import { failureOf, within } from "../helpers/wire.ts";
+import { failureOf, wireOptions } from "../helpers/wire.ts";
 
 function viaRelay(url: string, token: string = RELAY_TOKEN): ConnectOptions {
   return { transport: streamTransport(webSocketDialer(url, { token })) };
@@ -112,11 +112,11 @@ async function rawDial(relay: Relay, address: string): Promise<Socket> {
 }
 
 test("a client without certificates reaches a cluster with mTLS and microservices through the relay", async () => {
-  const authority = createAuthority();
-  const tls = { ca: authority.cert, ...authority.issue({ ips: ["127.0.0.1"] }) };
+  const ca = createAuthority();
+  const tls = { ca: ca.cert, ...ca.issue({ ips: ["127.0.0.1"] }) };
   await using cluster = await Playground.start({ stores: 3, dataMode: "txn", services: {}, ports: { tls } });
   await using file = await temporaryFiles();
-  const files = Object.entries({ ca: authority.cert, ...authority.issue() });
+  const files = Object.entries({ ca: ca.cert, ...ca.issue() });
   for (const [name, pem] of files) await writeFile(file(name), pem);
   const address = `https://${cluster.pdAddresses[0]?.replace(/.*\/\//, "")}`;
   await using relay = await startRelay(
@@ -130,7 +130,7 @@ test("a client without certificates reaches a cluster with mTLS and microservice
   assert.deepEqual(await (await client.snapshot()).get("large"), value);
   assert.equal((await client.pd.hotRegions("read")).length, 1, "the HTTP API of PD");
 
-  await assert.rejects(connect(address, { ...viaRelay(relay.url), tls: { ca: authority.cert } }), {
+  await assert.rejects(connect(address, { ...viaRelay(relay.url), tls: { ca: ca.cert } }), {
     kind: "unsupported",
     message: /give it the certificates/,
   });
@@ -147,7 +147,7 @@ test("a request is reported as possibly executed if the relay's TLS connection f
   const call = transport.http?.(
     { address: server.address, kind: "pd" },
     { method: "POST", target: "/" },
-    within(),
+    wireOptions(),
   );
   const { kind, isMaybeExecuted } = await failureOf(call ?? assert.fail());
   await transport.close();
@@ -187,8 +187,8 @@ test("with PD behind a load balancer, a client connects right after the former l
   await using cluster = await Playground.start({ pdMembers: 3, ports: {} });
   await using pd = await Pd.connect(cluster.pdAddresses);
   const members = await pd.members();
-  const [leader, next] = [true, false].map((wantsLeader) =>
-    members.find(({ isLeader }) => isLeader === wantsLeader)
+  const [leader, next] = [true, false].map((expectLeader) =>
+    members.find(({ isLeader }) => isLeader === expectLeader)
   );
   assert.ok(leader && next);
   const balancer = await startTcpProxy(new URL(next.clientUrls[0] ?? "").host);

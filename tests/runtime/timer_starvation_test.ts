@@ -6,7 +6,7 @@ import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 
 /** Far more calls than any machine completes before the timer is due. */
-const ENOUGH_CALLS = 200_000;
+const MAX_CALLS = 200_000;
 
 test("a loop of calls to an in-memory cluster does not starve timers", async () => {
   await using cluster = await Playground.start();
@@ -14,7 +14,7 @@ test("a loop of calls to an in-memory cluster does not starve timers", async () 
   let hasFired = false;
   const timer = setTimeout(() => hasFired = true, 1);
   let calls = 0;
-  for (; !hasFired && calls < ENOUGH_CALLS; calls++) await client.raw.get("k");
+  for (; !hasFired && calls < MAX_CALLS; calls++) await client.raw.get("k");
   clearTimeout(timer);
   assert.ok(hasFired, `no timer fired within ${calls} calls`);
 });

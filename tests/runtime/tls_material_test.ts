@@ -7,7 +7,7 @@ import { runInNewContext } from "node:vm";
 import { connect } from "../../mod.ts";
 import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority, type Identity } from "../helpers/certificates.ts";
-import { echoService, failureOf, store, within, withListener, withTransport } from "../helpers/wire.ts";
+import { echoService, failureOf, store, wireOptions, withListener, withTransport } from "../helpers/wire.ts";
 
 const authority = createAuthority("Cluster CA");
 const server = authority.issue({ ips: ["127.0.0.1"] });
@@ -161,7 +161,12 @@ for (const [description, tls] of VALID_MATERIAL) {
       { tls: serverTls },
       ({ address }) =>
         withTransport({ tls }, async (transport) => {
-          const response = await transport.unary(store(address), "/test/Echo", Uint8Array.of(1), within());
+          const response = await transport.unary(
+            store(address),
+            "/test/Echo",
+            Uint8Array.of(1),
+            wireOptions(),
+          );
           assert.deepEqual(response.message, Uint8Array.of(1));
         }),
     );
@@ -174,7 +179,7 @@ async function handshakeErrorOf(serverTls: Identity, tls: TransportTlsOptions): 
   await withListener(echoService(), options, ({ address }) =>
     withTransport({ tls }, async (transport) => {
       const failure = await failureOf(
-        transport.unary(store(address), "/test/Echo", Uint8Array.of(1), within()),
+        transport.unary(store(address), "/test/Echo", Uint8Array.of(1), wireOptions()),
       );
       message = failure.message;
     }));
@@ -210,7 +215,7 @@ async function withTransportFailure(tls: TransportTlsOptions): Promise<string> {
   let message = "";
   await withTransport({ tls }, async (transport) => {
     const failure = await failureOf(
-      transport.unary(store("127.0.0.1:1"), "/test/Echo", Uint8Array.of(1), within()),
+      transport.unary(store("127.0.0.1:1"), "/test/Echo", Uint8Array.of(1), wireOptions()),
     );
     assert.equal(failure.kind, "tls");
     message = failure.message;

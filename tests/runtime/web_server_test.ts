@@ -20,7 +20,7 @@ async function post(
   stream.setEncoding("utf8");
   stream.end(body);
   let text = "";
-  for await (const part of stream) text += part;
+  for await (const chunk of stream) text += chunk;
   return [await head, text];
 }
 
@@ -30,9 +30,9 @@ test("listenWeb() serves HTTP/1.1 and HTTP/2 on one port and limits the body siz
     const parts = ["a", "b"];
     const body = new ReadableStream({
       pull: (controller) => {
-        const part = parts.shift();
-        if (part === undefined) controller.close();
-        else controller.enqueue(new TextEncoder().encode(part));
+        const chunk = parts.shift();
+        if (chunk === undefined) controller.close();
+        else controller.enqueue(new TextEncoder().encode(chunk));
       },
     });
     return request.url.endsWith("/stream")

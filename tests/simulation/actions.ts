@@ -7,7 +7,7 @@ import { type RecordedTxn, runCall, valueOf } from "./recorded.ts";
 import type { Simulation } from "./simulation.ts";
 import { sample } from "./workers.ts";
 
-export interface Scope {
+export interface KeyValueSource {
   readonly keys: readonly string[];
   /** Returns a value that was never written before. */
   readonly next: () => string;
@@ -17,33 +17,33 @@ export interface Scope {
 export async function randomOperation(
   sim: Simulation,
   txn: RecordedTxn,
-  { keys, next }: Scope,
+  { keys, next }: KeyValueSource,
 ): Promise<void> {
   const { random } = sim;
-  const some = sample(sim, keys, 1 + random.int(3));
-  const [key = ""] = some;
+  const sampledKeys = sample(sim, keys, 1 + random.int(3));
+  const [key = ""] = sampledKeys;
   switch (random.int(10)) {
     case 0:
     case 1:
-      return void await txn.read(some, random.int(4));
+      return void await txn.read(sampledKeys, random.int(4));
     case 2:
       return void await txn.getForUpdate(key, random.pick([Infinity, 0, 50]));
     case 3:
-      return void await txn.batchGetForUpdate(some);
+      return void await txn.batchGetForUpdate(sampledKeys);
     case 4:
-      return await txn.lock(some, random.pick([Infinity, Infinity, 100]));
+      return await txn.lock(sampledKeys, random.pick([Infinity, Infinity, 100]));
     case 5:
       return txn.delete(key);
     case 6:
       return txn.insert(key, next());
     case 7:
-      return await txn.undone(async () => {
+      return await txn.runAndRollBack(async () => {
         txn.put(key, next());
         await txn.get(key);
-        txn.delete(some.at(-1) ?? "");
+        txn.delete(sampledKeys.at(-1) ?? "");
       });
     default:
-      for (const one of some) txn.put(one, next());
+      for (const sampledKey of sampledKeys) txn.put(sampledKey, next());
   }
 }
 
@@ -51,15 +51,15 @@ export async function randomOperation(
 export async function randomPipelinedOperation(
   sim: Simulation,
   txn: RecordedTxn,
-  { keys, next }: Scope,
+  { keys, next }: KeyValueSource,
 ): Promise<void> {
   const { random } = sim;
-  const some = sample(sim, keys, 1 + random.int(3));
-  const [key = ""] = some;
+  const sampledKeys = sample(sim, keys, 1 + random.int(3));
+  const [key = ""] = sampledKeys;
   switch (random.int(8)) {
     case 0:
     case 1:
-      return void await txn.read(some, random.pick([0, 1, 3]));
+      return void await txn.read(sampledKeys, random.pick([0, 1, 3]));
     case 2:
       return txn.delete(key);
     case 3:
@@ -69,7 +69,7 @@ export async function randomPipelinedOperation(
     case 5:
       return await sim.sleep(random.pick([10, 100, 15_000]) * random.next());
     default:
-      for (const one of some) txn.put(one, next());
+      for (const sampledKey of sampledKeys) txn.put(sampledKey, next());
   }
 }
 

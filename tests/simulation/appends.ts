@@ -13,7 +13,7 @@ const LISTS = ["b", "g", "j", "q"];
 export interface ListAccess {
   readonly txn: TxnRecord;
   readonly list: string;
-  readonly seen: readonly number[];
+  readonly observed: readonly number[];
   readonly appends: boolean;
 }
 
@@ -45,7 +45,7 @@ export async function runAppends(
           body: async (reads) => {
             const values = await reads.read(lists, random.int(4));
             for (const [list, value] of values) {
-              accesses.push({ txn: reads.record, list, seen: itemsOf(value), appends: false });
+              accesses.push({ txn: reads.record, list, observed: itemsOf(value), appends: false });
             }
           },
         });
@@ -64,9 +64,9 @@ export async function runAppends(
             : await txn.read(lists, random.int(4));
           for (const [list, value] of values) {
             const appends = random.int(3) > 0;
-            const seen = itemsOf(value);
-            accesses.push({ txn: txn.record, list, seen, appends });
-            if (appends) txn.put(list, [...seen, txn.record.id].join());
+            const observed = itemsOf(value);
+            accesses.push({ txn: txn.record, list, observed, appends });
+            if (appends) txn.put(list, [...observed, txn.record.id].join());
           }
         },
       });

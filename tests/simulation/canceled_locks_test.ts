@@ -54,9 +54,9 @@ async function run(sim: Simulation): Promise<Map<string, { committed: number; un
         fairLocking: sim.random.int(2) === 0,
         commit: sim.random.pick(["auto", "2pc"] as const),
       } as const;
-      const callLimit = sim.random.int(3) === 0 ? shortTimeout(sim) : { timeoutMs: 10_000 };
+      const callOptions = sim.random.int(3) === 0 ? shortTimeout(sim) : { timeoutMs: 10_000 };
       try {
-        await client.transaction((txn) => increment(sim, txn, counter), { ...options, ...callLimit });
+        await client.transaction((txn) => increment(sim, txn, counter), { ...options, ...callOptions });
         stats.committed++;
       } catch (error) {
         if (TikvError.is(error) && error.kind === "undetermined") stats.unknown++;
@@ -87,7 +87,7 @@ for (const hasFaults of [true, false]) {
           return async () => {
             const { client } = await sim.addClient();
             if (hasFaults) await sim.sleep(40_000);
-            const beganAt = sim.clock.now();
+            const startedAt = sim.clock.now();
             const finalValues = await client.transaction(async (txn) => {
               const values = await txn.batchGetForUpdate(COUNTERS);
               return COUNTERS.map((counter) =>
@@ -95,8 +95,8 @@ for (const hasFaults of [true, false]) {
               );
             }, { mode: "pessimistic", timeoutMs: 60_000 });
             // An orphaned lock would block for its TTL of 20 s.
-            const tookMs = sim.clock.now() - beganAt;
-            assert.ok(tookMs < 8_000, `the keys stayed locked for ${tookMs} ms`);
+            const elapsedMs = sim.clock.now() - startedAt;
+            assert.ok(elapsedMs < 8_000, `the keys stayed locked for ${elapsedMs} ms`);
             COUNTERS.forEach((counter, index) => {
               const { committed: committedCount = 0, unknown = 0 } = counts.get(counter) ?? {};
               const value = finalValues[index] ?? 0;

@@ -52,7 +52,7 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
       return async () => {
         sim.cluster.setFeedFaults({});
         const { ts } = await reader.client.snapshot();
-        await Promise.all([follower.reach(ts), subrangeFollower.reach(ts)]);
+        await Promise.all([follower.waitForTs(ts), subrangeFollower.waitForTs(ts)]);
         await followersDone;
         totals.transactions += follower.transactions;
         totals.resolvedEvents += follower.resolvedEvents;

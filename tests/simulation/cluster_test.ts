@@ -24,7 +24,7 @@ const ACCOUNTS = ["a", "b", "g", "m", "s", "z"];
 const INITIAL_BALANCE = 100n;
 const WORKERS = 6;
 const TRANSFERS = 20;
-const LIMIT_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 /** Unique, because the cluster may be shared or hold data of an earlier run. */
 const PREFIX = `model-bank/${Date.now()}/`;
@@ -70,7 +70,7 @@ test("bank in real time: transfers preserve the total balance", async () => {
       for (const key of ACCOUNTS) accounts.put(key, INITIAL_BALANCE);
     });
     await first.pd.splitRegions([`${PREFIX}b`, `${PREFIX}m`]);
-    const signal = AbortSignal.timeout(LIMIT_MS);
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
     const work = async (client: Client): Promise<void> => {
       for (let i = 0; i < TRANSFERS; i++) {
         const outcome = await transfer(client, { random, signal, expected });

@@ -20,8 +20,8 @@ const RANGE = { start: "b", end: "q" };
 interface State {
   isStopped: boolean;
   /** A flashback was abandoned midway, and none has completed since. */
-  isMixed: boolean;
-  mixes: number;
+  isPartiallyRestored: boolean;
+  abandonedCount: number;
 }
 
 test("[TXN-187] flashback restores a range atomically under faults", async () => {
@@ -42,7 +42,7 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
         client.transaction((txn) => {
           for (const key of ACCOUNTS) txn.put(key, String(INITIAL_BALANCE));
         }));
-      const state: State = { isStopped: false, mixes: 0, isMixed: false };
+      const state: State = { isStopped: false, abandonedCount: 0, isPartiallyRestored: false };
       const workers = Array.from({ length: 4 }, async (_, worker) => {
         while (!state.isStopped) {
           const workerClient = sim.clientOf(worker);
@@ -51,12 +51,12 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
               await workerClient.race(workerClient.client.transaction((txn) => transfer(sim, txn)));
               counts.transfers++;
             } else {
-              const { mixes } = state;
+              const { abandonedCount } = state;
               const total = await sumOf(
                 await workerClient.race(workerClient.client.snapshot()),
                 workerClient,
               );
-              if (mixes !== state.mixes || state.isMixed) continue;
+              if (abandonedCount !== state.abandonedCount || state.isPartiallyRestored) continue;
               assert.equal(total, TOTAL);
               counts.audits++;
             }
@@ -84,8 +84,8 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
           ];
         });
         assert.equal(restored?.checksum, original?.checksum, `round ${round} has other data than at ${to}`);
-        if (!state.isMixed) snapshots.push(beforeTs);
-        state.isMixed = false;
+        if (!state.isPartiallyRestored) snapshots.push(beforeTs);
+        state.isPartiallyRestored = false;
         snapshots.push(await retryUntilSuccess(sim, () => client.pd.timestamp()));
       }
       state.isStopped = true;
@@ -136,8 +136,8 @@ async function flashback(
       } else counts.unchanged++;
       if (/cancelFlashback\(\)/.test(error.message) || sim.random.int(4) === 0) {
         // Only some regions are restored at this point.
-        if (cursor !== undefined) state.isMixed = true;
-        state.mixes++;
+        if (cursor !== undefined) state.isPartiallyRestored = true;
+        state.abandonedCount++;
         await retryUntilSuccess(sim, () => client.ranges.cancelFlashback(RANGE));
         counts.reopened++;
         cursor = undefined;

@@ -8,7 +8,7 @@ import { TikvError } from "../../src/errors.ts";
 import type { FeedFaults } from "../../src/playground/mod.ts";
 import type { ChangeEvent } from "../../src/txn/mod.ts";
 import type { Timestamp } from "../../src/types.ts";
-import { RECEIPT } from "./recorded.ts";
+import { MARKER_SEPARATOR } from "./recorded.ts";
 import type { SimClient, Simulation } from "./simulation.ts";
 
 /**
@@ -39,7 +39,7 @@ export class Follower {
   }
 
   /** Resolves once every event up to `ts` has been applied. */
-  reach(ts: bigint): Promise<void> {
+  waitForTs(ts: bigint): Promise<void> {
     this.#target = ts;
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) =>
@@ -51,7 +51,7 @@ export class Follower {
     try {
       while (!this.#isDone) {
         try {
-          await this.#readSome();
+          await this.#readBatch();
         } catch (error) {
           if (TikvError.is(error) && error.kind === "snapshot-too-old") {
             // GC passed the cursor while the feed was closed, so restart from a new snapshot.
@@ -60,8 +60,9 @@ export class Follower {
             continue;
           }
           // An outage may outlast the timeout, and responses may be corrupt.
-          const isBroken = this.#sim.hasCorruptResponses && TikvError.is(error) && error.kind === "protocol";
-          if (!isBroken && (!TikvError.is(error) || error.retry !== "call")) throw error;
+          const isProtocolError = this.#sim.hasCorruptResponses && TikvError.is(error) &&
+            error.kind === "protocol";
+          if (!isProtocolError && (!TikvError.is(error) || error.retry !== "call")) throw error;
           await this.#sim.sleep(500);
         }
       }
@@ -77,7 +78,7 @@ export class Follower {
     return this.#target !== undefined && this.#last[0] >= this.#target;
   }
 
-  async #readSome(): Promise<void> {
+  async #readBatch(): Promise<void> {
     const { random } = this.#sim;
     if (this.#cursor === undefined) {
       const snapshot = await this.#reader.client.snapshot();
@@ -87,7 +88,7 @@ export class Follower {
       this.#cursor = snapshot.ts;
     }
     this.readers++;
-    let left = 1 + random.int(30);
+    let remaining = 1 + random.int(30);
     const maxBufferedBytes = random.pick([1, 1_000, 3_000, 8_000, 1_000_000]);
     const spillDirectory = this.readers % 2 === 0 ? tmpdir() : undefined;
     const options = { since: this.#cursor, maxBufferedBytes, spillDirectory };
@@ -97,7 +98,7 @@ export class Follower {
       this.#cursor = event.cursor;
       if (event.kind === "resolved") await this.#compare(event.ts);
       if (random.int(6) === 0) await this.#sim.sleep(random.pick([1, 100, 3_000, 10_000]));
-      if (this.#isDone || --left === 0) return;
+      if (this.#isDone || --remaining === 0) return;
     }
   }
 
@@ -108,7 +109,7 @@ export class Follower {
     this.#last = position;
     for (const { key, value, oldValue } of changes) {
       const name = utf8Decode(key);
-      if (name.includes(RECEIPT)) continue;
+      if (name.includes(MARKER_SEPARATOR)) continue;
       const old = oldValue && utf8Decode(oldValue);
       assert.equal(old, this.#data.get(name), `the old value of ${name} at ${ts} is wrong`);
       if (value === undefined) this.#data.delete(name);
@@ -133,17 +134,17 @@ export async function injectFeedFaults(
   state: { readonly isStopped: boolean },
 ): Promise<void> {
   const { random } = sim;
-  const share = (): number => random.pick([0, 0, 0.05, 0.3]);
+  const randomRate = (): number => random.pick([0, 0, 0.05, 0.3]);
   while (!state.isStopped) {
-    const some: FeedFaults = {
+    const feedFaults: FeedFaults = {
       scanMs: random.pick([0, 0, 20, 2_000]),
-      repeats: share(),
-      fallbacks: share(),
+      repeats: randomRate(),
+      fallbacks: randomRate(),
       freezes: random.pick([0, 0, 0.02]),
       congestions: random.pick([0, 0, 0.05]),
-      busy: share(),
+      busy: randomRate(),
     };
-    sim.cluster.setFeedFaults(some);
+    sim.cluster.setFeedFaults(feedFaults);
     await sim.sleep(10_000 * random.next());
   }
 }

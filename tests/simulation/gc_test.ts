@@ -39,17 +39,17 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and the ve
         if (regions > 0) counts.collections++;
       });
       const barrierLoop = repeat(sim, state, async () => {
-        const held = await stableClient.client.acquireGcBarrier({ ttlMs: 60_000 });
+        const hold = await stableClient.client.acquireGcBarrier({ ttlMs: 60_000 });
         await sim.sleep(100_000 * sim.random.next());
         const body = (reads: RecordedReads): Promise<void> => audit(sim, reads);
         const outcome = await runSnapshot(sim, history, {
           client: stableClient,
-          options: { ts: held.ts },
+          options: { ts: hold.ts },
           body,
         });
         if (outcome === "committed") counts.held++;
-        assert.ok(outcome !== "snapshot-too-old" || held.signal.aborted, "what was held is gone");
-        await held.release();
+        assert.ok(outcome !== "snapshot-too-old" || hold.signal.aborted, "what was held is gone");
+        await hold.release();
       });
       await runWorkers(sim, {
         workers: 6,

@@ -24,9 +24,9 @@ export interface TxnRecord {
   /** Others may roll back its flushed locks after their TTL, and it then no longer reads those writes. */
   readonly isPipelined: boolean;
   /** A key for which it failed to read its own write. */
-  misread: string | undefined;
+  ownWriteMismatchKey: string | undefined;
   /** A key that only this transaction writes; undefined while there is nothing to commit. */
-  receipt: string | undefined;
+  markerKey: string | undefined;
   outcome: "failed" | "committed" | "unknown";
   commitTs: bigint | undefined;
   commitCalledAt: number | undefined;
@@ -46,7 +46,7 @@ export interface ReadRecord {
 interface Version {
   readonly commitTs: bigint;
   readonly value: string | undefined;
-  readonly by: TxnRecord;
+  readonly writer: TxnRecord;
 }
 
 export class History {
@@ -61,14 +61,14 @@ export class History {
       isCausal: false,
       readsLater: false,
       isPipelined: false,
-      misread: undefined,
+      ownWriteMismatchKey: undefined,
       ...record,
       id: this.txns.length,
       reads: [],
       writes: new Map(),
       inserted: new Set(),
       locked: new Set(),
-      receipt: undefined,
+      markerKey: undefined,
       outcome: "failed",
       commitTs: undefined,
       commitCalledAt: undefined,
@@ -92,7 +92,11 @@ export class History {
       this.#checkUnknownSnapshots(txn, versions);
     }
     for (const txn of this.committed) {
-      assert.equal(txn.misread, undefined, `${nameOf(txn)} has not read its own write of ${txn.misread}`);
+      assert.equal(
+        txn.ownWriteMismatchKey,
+        undefined,
+        `${nameOf(txn)} has not read its own write of ${txn.ownWriteMismatchKey}`,
+      );
     }
     for (const txn of this.committed) this.#checkWriters(txn, versions);
     this.#checkRealTime();
@@ -104,7 +108,7 @@ export class History {
       for (const [key, value] of txn.writes) {
         if (isInsertThenDelete(txn, key)) continue;
         const list = versions.get(key) ?? [];
-        list.push({ commitTs: txn.commitTs ?? 0n, value, by: txn });
+        list.push({ commitTs: txn.commitTs ?? 0n, value, writer: txn });
         versions.set(key, list);
       }
     }
@@ -130,20 +134,22 @@ export class History {
     },
   ): void {
     const list = versions.get(key) ?? [];
-    const own = txn.commitTs;
+    const ownCommitTs = txn.commitTs;
     // A locking read must return the last version before the transaction's commit, so it needs one to be
     // checked.
-    if (at === "newest" && own === undefined) return;
+    if (at === "newest" && ownCommitTs === undefined) return;
     const expected = list.findLast(({ commitTs }) =>
-      at === "newest" ? commitTs < (own ?? 0n) : commitTs <= at
+      at === "newest" ? commitTs < (ownCommitTs ?? 0n) : commitTs <= at
     );
-    const by = list.find((version) => version.value === value);
+    const writer = list.find((version) => version.value === value);
     assert.equal(
       value,
       expected?.value,
       `${nameOf(txn)} has read ${key} at ${at}: "${value}" of ${
-        by === undefined ? "no committed transaction" : nameOf(by.by)
-      } and not "${expected?.value}" of ${expected === undefined ? "no transaction" : nameOf(expected.by)}`,
+        writer === undefined ? "no committed transaction" : nameOf(writer.writer)
+      } and not "${expected?.value}" of ${
+        expected === undefined ? "no transaction" : nameOf(expected.writer)
+      }`,
     );
   }
 
@@ -162,14 +168,16 @@ export class History {
       }
     }
     for (const reads of snapshots.values()) {
-      const later = reads.flatMap(({ key }) => versions.get(key) ?? []).map(({ commitTs }) => commitTs);
-      const candidates = [txn.startTs, ...later.filter((ts) => ts > txn.startTs)];
-      const isTrueAt = (ts: bigint): boolean =>
+      const commitTimestamps = reads.flatMap(({ key }) => versions.get(key) ?? []).map(({ commitTs }) =>
+        commitTs
+      );
+      const candidates = [txn.startTs, ...commitTimestamps.filter((ts) => ts > txn.startTs)];
+      const isConsistentAt = (ts: bigint): boolean =>
         reads.every(({ key, value }) =>
           versions.get(key)?.findLast(({ commitTs }) => commitTs <= ts)?.value === value
         );
       assert.ok(
-        candidates.some(isTrueAt),
+        candidates.some(isConsistentAt),
         `${nameOf(txn)} has reads that fit no snapshot: ${JSON.stringify(reads)}`,
       );
     }
@@ -192,13 +200,15 @@ export class History {
       if (txn.locked.has(key) && txn.what.startsWith("pessimistic")) continue;
       // It locked its keys at an unknown timestamp after its start.
       if (txn.readsLater || isInsertThenDelete(txn, key)) continue;
-      const between = versions.get(key)?.find((version) =>
-        version.by !== txn && version.commitTs > txn.startTs && version.commitTs < commitTs
+      const conflictingVersion = versions.get(key)?.find((version) =>
+        version.writer !== txn && version.commitTs > txn.startTs && version.commitTs < commitTs
       );
       assert.equal(
-        between,
+        conflictingVersion,
         undefined,
-        `${nameOf(txn)} writes or locks ${key} over a version of ${between && nameOf(between.by)}`,
+        `${nameOf(txn)} writes or locks ${key} over a version of ${
+          conflictingVersion && nameOf(conflictingVersion.writer)
+        }`,
       );
     }
   }

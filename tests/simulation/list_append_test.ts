@@ -58,9 +58,9 @@ test("list-append: hot-key transactions that are queued and pre-lock their keys 
  */
 function assertNoCycle(accesses: readonly ListAccess[], shouldInclude: (txn: TxnRecord) => boolean): number {
   const longestByList = new Map<string, readonly number[]>();
-  for (const { txn, list, seen, appends } of accesses) {
+  for (const { txn, list, observed, appends } of accesses) {
     if (!shouldInclude(txn)) continue;
-    const items = appends ? [...seen, txn.id] : seen;
+    const items = appends ? [...observed, txn.id] : observed;
     const longestSoFar = longestByList.get(list) ?? [];
     const [short, long] = items.length < longestSoFar.length ? [items, longestSoFar] : [longestSoFar, items];
     assert.deepEqual(long.slice(0, short.length), short, `two ways in which list ${list} has grown`);
@@ -74,11 +74,11 @@ function assertNoCycle(accesses: readonly ListAccess[], shouldInclude: (txn: Txn
       if (before !== undefined) addEdge(dependencies, before, item);
     });
   }
-  for (const { txn, list, seen } of accesses) {
+  for (const { txn, list, observed } of accesses) {
     if (!shouldInclude(txn)) continue;
-    const last = seen.at(-1);
+    const last = observed.at(-1);
     if (last !== undefined) addEdge(dependencies, last, txn.id);
-    const next = longestByList.get(list)?.[seen.length];
+    const next = longestByList.get(list)?.[observed.length];
     if (next !== undefined && next !== txn.id) addEdge(antiDependencies, txn.id, next);
   }
   const graph = new Map<number, Set<number>>();

@@ -90,7 +90,7 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
       await Promise.all([faultsDone, ...[log, log, log, log, queries, queries].map(work)]);
       if (!isStale()) anomalies.push(...await queries.findStale(reader, sleep, isControl ? 2_000 : 120_000));
     }
-    anomalies.push(...await log.check(reader, sleep), ...await queries.findWrong(reader));
+    anomalies.push(...await log.check(reader, sleep), ...await queries.findMismatches(reader));
   };
   try {
     await Promise.race([runRounds(), readersDone]);
@@ -100,7 +100,7 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
   }
   await readersDone;
   const totals = {
-    entries: log.seen.length,
+    entries: log.received.length,
     late: log.late,
     results: queries.resultCount,
     anomalies: anomalies.length,

@@ -16,7 +16,7 @@ test("log: a follower sees each committed entry once, in causal order, under fau
   const isDefaultSeeds = await forEachSeed(8, async (seed) => {
     const { anomalies, workload } = await simulateLog(seed, { isNaive: false });
     assert.deepEqual(anomalies, []);
-    totals.entries += workload.seen.length;
+    totals.entries += workload.received.length;
     totals.late += workload.late;
   });
   console.log(`log: ${JSON.stringify(totals)}`);
@@ -88,7 +88,7 @@ async function simulateLive(
 ): Promise<CheckResult<LiveWorkload>> {
   let workload!: LiveWorkload;
   const anomalies: string[] = [];
-  await simulate(seed, { limitMs: 1_800_000 }, async (sim: Simulation) => {
+  await simulate(seed, { timeoutMs: 1_800_000 }, async (sim: Simulation) => {
     workload = new LiveWorkload(sim.random);
     const { client } = await SimClient.open(sim.cluster, {});
     const checker = client.with({ timeoutMs: 300_000 });
@@ -106,7 +106,7 @@ async function simulateLive(
     return async () => {
       stop.abort();
       await subscriptionDone;
-      anomalies.push(...await workload.findWrong(checker));
+      anomalies.push(...await workload.findMismatches(checker));
       await client.close();
     };
   });

@@ -71,7 +71,7 @@ export class LiveWorkload {
       commit: random.pick(["auto", "auto", "1pc", "async", "2pc"] as const),
     };
     await client.transaction(async (txn) => {
-      for (let left = 1 + random.int(3); left > 0; left--) {
+      for (let remaining = 1 + random.int(3); remaining > 0; remaining--) {
         const [key, kind] = [random.pick(KEYS), random.int(6)];
         if (kind === 0) await this.#scores.in(txn).put(key, { points: random.int(100) });
         else if (kind < 3) txn.delete(this.#prefix + key);
@@ -117,7 +117,7 @@ export class LiveWorkload {
   }
 
   /** Compares every result with a snapshot at its timestamp. */
-  async findWrong(client: Client): Promise<string[]> {
+  async findMismatches(client: Client): Promise<string[]> {
     const anomalies: string[] = [];
     await Promise.all(this.#subscribers.map(async ({ name, callback, results }) => {
       let lastTs = 0n;
@@ -138,8 +138,12 @@ function withoutDeletes(client: Client): Client {
   const feeds = async (): Promise<FeedOpener> => {
     const { startReader } = await internals.feeds?.() as FeedOpener;
     return {
-      startReader: (ranges, options, leaving) =>
-        startReader(ranges, { ...options, onCommit: (row) => row.value && options.onCommit?.(row) }, leaving),
+      startReader: (ranges, options, closeSignal) =>
+        startReader(
+          ranges,
+          { ...options, onCommit: (row) => row.value && options.onCommit?.(row) },
+          closeSignal,
+        ),
     };
   };
   return { transaction: client.transaction.bind(client), [INTERNALS]: { ...internals, feeds } } as never;

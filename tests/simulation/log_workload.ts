@@ -18,11 +18,11 @@ interface Event {
 }
 
 const EVENTS = codec.json<Event>();
-const RECEIPTS = { key: codec.utf8, value: codec.json<string[]>() };
+const MARKER_CODECS = { key: codec.utf8, value: codec.json<string[]>() };
 export const WINDOW_MS = 1_000;
 
 export class LogWorkload {
-  readonly seen: LogEntry<Event>[] = [];
+  readonly received: LogEntry<Event>[] = [];
   readonly acknowledged: string[] = [];
   /** Attempts that missed the window. */
   late = 0;
@@ -51,7 +51,7 @@ export class LogWorkload {
       random.int(4) === 0,
       random.int(3) === 0,
     ];
-    const receipt = `${this.#prefix}${random.pick(["j", "j", "b", "p"])}/`;
+    const markerPrefix = `${this.#prefix}${random.pick(["j", "j", "b", "p"])}/`;
     const options: TransactionOptions = {
       ...random.pick(
         [{}, { pessimisticAfter: 1 }, { mode: "pessimistic" }, { isolation: "serializable" }] as const,
@@ -64,7 +64,7 @@ export class LogWorkload {
         const counter = txn.sub(this.#prefix, { value: codec.json<number>() });
         const count = counts ? await counter.increment("j") : undefined;
         for (const [index, id] of ids.entries()) this.#append(txn, index, { id, follows, count });
-        txn.sub(receipt, RECEIPTS).put(name, ids);
+        txn.sub(markerPrefix, MARKER_CODECS).put(name, ids);
       };
       if (hasStatement) await txn.statement(body, { current: txn.mode === "pessimistic" });
       else await body();
@@ -82,14 +82,16 @@ export class LogWorkload {
   async follow(client: Client, signal: AbortSignal): Promise<void> {
     try {
       for (;;) {
-        const after = this.seen.at(-1)?.position;
+        const after = this.received.at(-1)?.position;
         for await (const entry of this.#log.follow(client, { after, signal, pollMs: 100 })) {
-          this.seen.push(entry);
+          this.received.push(entry);
           if (this.#random.int(20) === 0) break;
         }
-        await this.#log.trim(client, { through: this.seen.at(-1)?.position ?? "", signal }).catch((error) => {
-          if (!TikvError.is(error)) throw error;
-        });
+        await this.#log.trim(client, { through: this.received.at(-1)?.position ?? "", signal }).catch(
+          (error) => {
+            if (!TikvError.is(error)) throw error;
+          },
+        );
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -104,18 +106,18 @@ export class LogWorkload {
     // Prewrites of abandoned commits can succeed until their window ends.
     await sleep(WINDOW_MS + 100);
     await client.transaction((txn) => this.#log.in(txn).append({ id: "end" }));
-    while (this.seen.at(-1)?.value.id !== "end") await sleep(100);
+    while (this.received.at(-1)?.value.id !== "end") await sleep(100);
     const snapshot = await client.snapshot();
     const committed = new Set(["end"]);
     for (const letter of ["j", "b", "p"]) {
-      for await (const { value } of snapshot.sub(`${this.#prefix}${letter}/`, RECEIPTS).scan({})) {
+      for await (const { value } of snapshot.sub(`${this.#prefix}${letter}/`, MARKER_CODECS).scan({})) {
         for (const id of value) committed.add(id);
       }
     }
     const anomalies: string[] = [];
     const visited = new Set<string>();
     let last = { position: "", count: 0, id: "" };
-    for (const { position, value: { id, follows, count } } of this.seen) {
+    for (const { position, value: { id, follows, count } } of this.received) {
       const [name, index = "0"] = id.split(".");
       if (!committed.has(id)) anomalies.push(`phantom ${id}`);
       if (visited.has(id)) anomalies.push(`duplicate ${id}`);

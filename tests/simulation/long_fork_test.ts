@@ -14,8 +14,8 @@ const KEYS = ["a", "f", "k", "r"];
 
 /** The counter of each key, as one reader saw it. */
 interface Observation {
-  readonly beganAt: number;
-  readonly doneAt: number;
+  readonly startedAt: number;
+  readonly finishedAt: number;
   readonly counts: readonly number[];
 }
 
@@ -30,18 +30,18 @@ test("long fork: all readers see independent writes in one order, and reads are 
         reads: {
           read(keys: readonly string[], readMethod: number): Promise<Map<string, string | undefined>>;
         },
-        beganAt: number,
+        startedAt: number,
       ): Promise<void> => {
         const values = await reads.read(KEYS, sim.random.int(4));
         const counts = KEYS.map((key) => Number(valueOf(values.get(key)) ?? "0"));
-        observations.push({ beganAt, doneAt: sim.tick(), counts });
+        observations.push({ startedAt, finishedAt: sim.tick(), counts });
       };
       await runWorkers(sim, {
         workers: 8,
         steps: 10,
         stats,
         step: (client, worker) => {
-          const beganAt = sim.tick();
+          const startedAt = sim.tick();
           if (worker < KEYS.length) {
             const count = (writeCounts[worker] ?? 0) + 1;
             writeCounts[worker] = count;
@@ -56,9 +56,9 @@ test("long fork: all readers see independent writes in one order, and reads are 
           }
           if (sim.random.int(3) > 0) {
             const options = randomReplicaRead(sim);
-            return runSnapshot(sim, history, { client, options, body: (reads) => observe(reads, beganAt) });
+            return runSnapshot(sim, history, { client, options, body: (reads) => observe(reads, startedAt) });
           }
-          return runTxn(sim, history, { client, body: (txn) => observe(txn, beganAt) });
+          return runTxn(sim, history, { client, body: (txn) => observe(txn, startedAt) });
         },
       });
       return async () => {
@@ -87,7 +87,7 @@ function assertNoFork(observations: readonly Observation[]): void {
 function assertMonotonic(observations: readonly Observation[]): void {
   for (const before of observations) {
     for (const after of observations) {
-      if (after.beganAt <= before.doneAt) continue;
+      if (after.startedAt <= before.finishedAt) continue;
       assert.ok(
         after.counts.every((count, i) => count >= (before.counts[i] ?? 0)),
         `a later reader sees ${after.counts.join()} after ${before.counts.join()}`,

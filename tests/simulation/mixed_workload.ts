@@ -32,7 +32,7 @@ export interface CheckResult {
   readonly attempts: number;
   readonly committed: number;
   /** The optimistic attempts that locked keys before their callback. */
-  readonly lockedAhead: number;
+  readonly preLocked: number;
 }
 
 /** Runs transactions on the keys under a prefix, which must be empty at first. */
@@ -43,7 +43,7 @@ export class MixedWorkload {
   readonly #attempts: RecordedAttempt[] = [];
   readonly #isHot: boolean;
   #lastId = 0;
-  #lockedAhead = 0;
+  #preLocked = 0;
 
   /** @param isHot calls have the default retry options, and most repeat their choices in every attempt */
   constructor(
@@ -68,7 +68,7 @@ export class MixedWorkload {
     let last: RecordedAttempt | undefined;
     const body = async (txn: Transaction): Promise<void> => {
       if (last !== undefined) last.outcome = "failed";
-      if (txn.mode === "optimistic" && txn.readTs > txn.startTs) this.#lockedAhead++;
+      if (txn.mode === "optimistic" && txn.readTs > txn.startTs) this.#preLocked++;
       const random = seed === undefined ? this.#random : new SeededRandom(seed);
       const view = txn.sub(this.#prefix, TEXT);
       const attempt = last = new RecordedAttempt(view, { random, nextId: () => ++this.#lastId });
@@ -112,7 +112,7 @@ export class MixedWorkload {
       anomalies: replay(attempts, { commits, final }),
       lists: lists.filter(({ ops }) => ops.length > 0),
       attempts: attempts.length,
-      lockedAhead: this.#lockedAhead,
+      preLocked: this.#preLocked,
       committed: lists.filter(({ outcome }) => outcome === "ok").length,
     };
   }
@@ -139,7 +139,7 @@ class RecordedAttempt implements Attempt {
     const shape = random.int(10);
     // Without other reads, these commit without validation.
     if (shape < 2) {
-      for (let left = 1 + random.int(2); left > 0; left--) await this.#append();
+      for (let remaining = 1 + random.int(2); remaining > 0; remaining--) await this.#append();
       return;
     }
     // The classic write skew.
@@ -148,9 +148,9 @@ class RecordedAttempt implements Attempt {
       for (const list of LISTS) this.#recordRead(list, found.get(list));
       return await this.#append();
     }
-    for (let left = 1 + random.int(2); left > 0; left--) await this.#read();
+    for (let remaining = 1 + random.int(2); remaining > 0; remaining--) await this.#read();
     if (shape === 2) return;
-    if (shape === 3) await this.#undone();
+    if (shape === 3) await this.#runAndRollBack();
     if (shape === 4 && this.#txn.mode === "pessimistic") await this.#statement();
     await random.pick([
       () => this.#append(),
@@ -178,7 +178,7 @@ class RecordedAttempt implements Attempt {
     if (kind > 4) return await this.#scan();
     const keys = [key, random.pick(KEYS), random.pick(KEYS)];
     const found = await txn.batchGet(keys);
-    for (const each of keys) this.#recordRead(each, found.get(each));
+    for (const readKey of keys) this.#recordRead(readKey, found.get(readKey));
   }
 
   async #scan(): Promise<void> {
@@ -210,10 +210,10 @@ class RecordedAttempt implements Attempt {
     // The unlimited scan (kind 2) is abandoned after `limit` entries.
     for await (const { key, value } of entries) if (found.set(key, value).size === limit) break;
     // A scan observes each key up to its last entry, also the absent ones.
-    let left = limit;
+    let remaining = limit;
     for (const key of keys) {
       this.#recordRead(key, found.get(key));
-      if (found.has(key) && --left === 0) break;
+      if (found.has(key) && --remaining === 0) break;
     }
   }
 
@@ -221,15 +221,16 @@ class RecordedAttempt implements Attempt {
     const [txn, random] = [this.#txn, this.#random];
     const list = random.pick(LISTS);
     const id = this.#nextId();
-    const longer = (value: string | undefined): string => value === undefined ? String(id) : `${value},${id}`;
+    const appendId = (value: string | undefined): string =>
+      value === undefined ? String(id) : `${value},${id}`;
     let before: string | undefined;
     const kind = random.int(4);
-    if (kind === 0) await txn.update(list, (value) => longer(before = value));
+    if (kind === 0) await txn.update(list, (value) => appendId(before = value));
     else before = kind === 1 ? await txn.getForUpdate(list) : await txn.get(list);
     // A read before the lock loses updates in a pessimistic transaction, unless it is validated.
     if (kind === 2) await txn.lock([list]);
     this.#recordRead(list, before);
-    this.#write(list, longer(before));
+    this.#write(list, appendId(before));
     this.ops.push({ list, append: id });
   }
 
@@ -251,7 +252,7 @@ class RecordedAttempt implements Attempt {
   }
 
   /** The read counts although the write is undone. */
-  async #undone(): Promise<void> {
+  async #runAndRollBack(): Promise<void> {
     const savepoint = this.#txn.savepoint();
     const key = this.#random.pick(ROWS);
     this.#recordRead(key, await this.#txn.get(key));
@@ -280,9 +281,9 @@ class RecordedAttempt implements Attempt {
     if (LISTS.includes(key)) this.ops.push({ list: key, seen: value?.split(",").map(Number) ?? [] });
   }
 
-  #expect(label: string, seen: unknown, read: (state: State) => unknown): void {
+  #expect(label: string, observed: unknown, read: (state: State) => unknown): void {
     this.steps.push((state) => {
-      const [actual, serial] = [JSON.stringify(seen), JSON.stringify(read(state))];
+      const [actual, serial] = [JSON.stringify(observed), JSON.stringify(read(state))];
       return actual === serial ? undefined : `${label} returned ${actual}, serially ${serial}`;
     });
   }

@@ -18,9 +18,9 @@ export interface FaultKind {
 export interface NemesisOptions {
   readonly clientsCrash: boolean;
   /** Kinds in addition to the built-in ones. */
-  readonly more?: readonly FaultKind[] | undefined;
+  readonly extraFaults?: readonly FaultKind[] | undefined;
   /** The names of the enabled kinds. */
-  readonly chosen?: ReadonlySet<string> | undefined;
+  readonly enabledFaults?: ReadonlySet<string> | undefined;
   /** The mean interval between faults. */
   readonly meanMs?: number | undefined;
 }
@@ -31,53 +31,62 @@ export class Nemesis {
   readonly #meanMs: number;
   readonly #stopped = new Set<bigint>();
   readonly #rules: FaultRule[] = [];
-  readonly #more: readonly FaultKind[];
+  readonly #extraFaults: readonly FaultKind[];
   #isStopped = false;
 
-  constructor(sim: Simulation, { clientsCrash, more = [], chosen, meanMs }: NemesisOptions) {
+  constructor(sim: Simulation, { clientsCrash, extraFaults = [], enabledFaults, meanMs }: NemesisOptions) {
     this.#sim = sim;
-    this.#more = more;
+    this.#extraFaults = extraFaults;
     const { random } = sim;
     const kinds: (readonly [name: FaultName, weight: number, act: () => Promise<void>])[] = [
       ["split", 4, () => this.#split()],
       ["merge", 3, () => this.#merge()],
       ["move-leader", 4, () => this.#transferLeader()],
-      ["bounce-store", 2, () => this.#bounceStore()],
+      ["bounce-store", 2, () => this.#restartStore()],
       ["cut-store", 2, () => this.#disconnectStore()],
       ["lose-locks", 1, () => this.#loseLocks()],
       ["stall-timestamps", 1, () => this.#stallTso()],
       ["freeze-pd", 1, () => this.#freezePd()],
-      ["disturb-requests", 8, () => this.#disturbRequests()],
+      ["disturb-requests", 8, () => this.#injectRequestFault()],
       ["replace-client", clientsCrash ? 1 : 0, () => this.#replaceClient()],
-      ["disturb-services", sim.cluster.services.servers().length > 0 ? 3 : 0, () => this.#disturbServices()],
+      [
+        "disturb-services",
+        sim.cluster.services.servers().length > 0 ? 3 : 0,
+        () => this.#injectServiceFault(),
+      ],
     ];
-    const all: FaultKind[] = [...kinds.map(([name, weight, act]) => ({ name, weight, act })), ...more];
+    const allFaults: FaultKind[] = [
+      ...kinds.map(([name, weight, act]) => ({ name, weight, act })),
+      ...extraFaults,
+    ];
     // Each seed enables a random subset, because one kind of fault can mask bugs that another exposes.
-    const some = all.filter(({ name }) => chosen === undefined ? random.int(3) > 0 : chosen.has(name));
-    this.#actions = some.flatMap(({ weight, act }) => Array.from({ length: weight }, () => act));
+    const selectedFaults = allFaults.filter(({ name }) =>
+      enabledFaults === undefined ? random.int(3) > 0 : enabledFaults.has(name)
+    );
+    this.#actions = selectedFaults.flatMap(({ weight, act }) => Array.from({ length: weight }, () => act));
     this.#meanMs = meanMs ?? random.pick([15, 50, 150, 400]);
   }
 
   /** Starts injecting faults. The returned function stops and heals the cluster. */
   start(): () => Promise<void> {
-    const running = this.#run();
+    const runPromise = this.#run();
     // Awaited by the returned function.
-    running.catch(() => {});
+    runPromise.catch(() => {});
     return async () => {
       this.#isStopped = true;
-      await running;
+      await runPromise;
       const { cluster } = this.#sim;
       cluster.faults.clear();
       cluster.freezePdRegions(false);
       for (const id of [...this.#stopped]) await this.#startStore(id);
-      for (const { heal } of this.#more) await heal?.();
+      for (const { heal } of this.#extraFaults) await heal?.();
     };
   }
 
   async #run(): Promise<void> {
     const { random } = this.#sim;
-    const until = this.#sim.clock.now() + MAX_DURATION_MS;
-    while (!this.#isStopped && this.#sim.clock.now() < until) {
+    const deadlineMs = this.#sim.clock.now() + MAX_DURATION_MS;
+    while (!this.#isStopped && this.#sim.clock.now() < deadlineMs) {
       await this.#sim.sleep(this.#meanMs * 2 * random.next());
       if (this.#isStopped || this.#actions.length === 0) return;
       await random.pick(this.#actions)();
@@ -116,17 +125,17 @@ export class Nemesis {
   }
 
   /** Moves the TSO primary, or stops one or all TSO servers. With all stopped, PD serves timestamps. */
-  async #disturbServices(): Promise<void> {
+  async #injectServiceFault(): Promise<void> {
     const { cluster: { services }, random } = this.#sim;
     const electionMs = random.int(500);
     if (random.int(2) === 0) {
       return await services.transferPrimary(0, undefined, { electionMs }).catch(ignoreRejection);
     }
-    const all = services.servers().filter(({ kind }) => kind === "tso");
-    const some = random.int(3) === 0 ? all : [random.pick(all)];
-    for (const { name } of some) await services.stop(name, { electionMs });
+    const allFaults = services.servers().filter(({ kind }) => kind === "tso");
+    const selectedFaults = random.int(3) === 0 ? allFaults : [random.pick(allFaults)];
+    for (const { name } of selectedFaults) await services.stop(name, { electionMs });
     await this.#sim.sleep(1_000 * random.next());
-    for (const { name } of some) await services.start(name);
+    for (const { name } of selectedFaults) await services.start(name);
   }
 
   async #freezePd(): Promise<void> {
@@ -137,7 +146,7 @@ export class Nemesis {
   }
 
   /** Restarts one store at a time, so that a majority remains to elect leaders. */
-  #bounceStore(): Promise<void> {
+  #restartStore(): Promise<void> {
     const { cluster, random } = this.#sim;
     if (this.#stopped.size > 0) return Promise.resolve();
     const { id } = random.pick(cluster.stores());
@@ -166,7 +175,7 @@ export class Nemesis {
     if (this.#sim.random.int(8) === 0) await this.#sim.replaceClient();
   }
 
-  #disturbRequests(): Promise<void> {
+  #injectRequestFault(): Promise<void> {
     const { cluster, random, mode } = this.#sim;
     const isRaw = mode === "raw" || (mode === "both" && random.int(3) === 0);
     const methods = isRaw ? RAW_METHODS : TXN_METHODS;

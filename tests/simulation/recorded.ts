@@ -17,7 +17,7 @@ import { ClientCrashed, type SimClient, type Simulation } from "./simulation.ts"
  * Marks receipt keys. Each transaction writes a unique receipt next to its first key, which later reveals
  * whether it committed.
  */
-export const RECEIPT = "~";
+export const MARKER_SEPARATOR = "~";
 
 /** Error kinds that conflicts or injected faults can cause. */
 const FAILURE_KINDS = [
@@ -65,7 +65,7 @@ export class RecordedReads {
     const found = new Map<string, string>();
     for await (const { key, value } of this.reader.scan(range, { reverse: isReverse, batchSize: 3 })) {
       const name = utf8Decode(key);
-      if (!name.includes(RECEIPT)) found.set(name, utf8Decode(value));
+      if (!name.includes(MARKER_SEPARATOR)) found.set(name, utf8Decode(value));
     }
     const order = [...found.keys()];
     assert.deepEqual(isReverse ? order.reverse() : order, [...order].sort(), "a scan is in order");
@@ -103,44 +103,44 @@ export class RecordedReads {
 
   #checkOwnWrite(key: string, value: string | undefined): void {
     const written = this.record.writes.get(key);
-    if (this.record.isPipelined && value !== written) this.record.misread = key;
+    if (this.record.isPipelined && value !== written) this.record.ownWriteMismatchKey = key;
     else assert.equal(value, written, `its own write of ${key} is not read`);
   }
 }
 
 export class RecordedTxn extends RecordedReads {
   readonly txn: Transaction;
-  readonly #nextLimit: () => CallLimit;
+  readonly #nextCancellation: () => Cancellation;
 
-  /** @param nextLimit draws the timeout or abort signal of each locking read */
-  constructor(record: TxnRecord, txn: Transaction, nextLimit: () => CallLimit) {
+  /** @param nextCancellation draws the timeout or abort signal of each locking read */
+  constructor(record: TxnRecord, txn: Transaction, nextCancellation: () => Cancellation) {
     super(record, txn);
     this.txn = txn;
-    this.#nextLimit = nextLimit;
+    this.#nextCancellation = nextCancellation;
   }
 
   /** Appends a suffix that identifies the writer; see {@linkcode valueOf}. */
   put(key: string, value: string): void {
-    this.#writeReceipt(key);
-    const unique = `${value}/${this.record.id}.${this.record.writes.size}`;
-    this.txn.put(key, unique);
-    this.record.writes.set(key, unique);
+    this.#writeMarker(key);
+    const uniqueValue = `${value}/${this.record.id}.${this.record.writes.size}`;
+    this.txn.put(key, uniqueValue);
+    this.record.writes.set(key, uniqueValue);
   }
 
   insert(key: string, value: string): void {
-    this.#writeReceipt(key);
-    const unique = `${value}/${this.record.id}.${this.record.writes.size}`;
-    this.txn.insert(key, unique);
+    this.#writeMarker(key);
+    const uniqueValue = `${value}/${this.record.id}.${this.record.writes.size}`;
+    this.txn.insert(key, uniqueValue);
     // After the transaction's own delete, an insert is a plain put.
     if (!this.record.writes.has(key)) this.record.inserted.add(key);
-    this.record.writes.set(key, unique);
+    this.record.writes.set(key, uniqueValue);
   }
 
   /** Runs `work` and rolls its writes back to a savepoint. */
-  async undone(work: () => Promise<void>): Promise<void> {
+  async runAndRollBack(work: () => Promise<void>): Promise<void> {
     const before = new Map(this.record.writes);
     // Write the receipt before the savepoint, so that it survives the rollback.
-    this.#writeReceipt("k");
+    this.#writeMarker("k");
     const savepoint = this.txn.savepoint();
     await work();
     this.txn.rollbackTo(savepoint);
@@ -149,14 +149,14 @@ export class RecordedTxn extends RecordedReads {
   }
 
   delete(key: string): void {
-    this.#writeReceipt(key);
+    this.#writeMarker(key);
     this.txn.delete(key);
     this.record.writes.set(key, undefined);
   }
 
   async lock(keys: readonly string[], waitMs = Infinity): Promise<void> {
     await this.txn.lock(keys, { waitMs });
-    this.#writeReceipt(keys[0] ?? "");
+    this.#writeMarker(keys[0] ?? "");
     for (const key of keys) this.record.locked.add(key);
   }
 
@@ -185,24 +185,24 @@ export class RecordedTxn extends RecordedReads {
   async #unlessCanceled<T>(
     call: (options: CallOptions) => Promise<T>,
   ): Promise<{ readonly value: T } | undefined> {
-    const nextLimit = this.#nextLimit();
+    const nextCancellation = this.#nextCancellation();
     try {
-      return { value: await call(nextLimit.options) };
+      return { value: await call(nextCancellation.options) };
     } catch (error) {
-      if (nextLimit.isCauseOf(error)) return undefined;
+      if (nextCancellation.isCauseOf(error)) return undefined;
       throw error;
     }
   }
 
-  #writeReceipt(key: string): void {
-    if (this.record.receipt !== undefined) return;
-    this.record.receipt = `${key}${RECEIPT}${this.record.id}`;
-    this.txn.put(this.record.receipt, "it is there");
+  #writeMarker(key: string): void {
+    if (this.record.markerKey !== undefined) return;
+    this.record.markerKey = `${key}${MARKER_SEPARATOR}${this.record.id}`;
+    this.txn.put(this.record.markerKey, "it is there");
   }
 
   #recordLockedRead(key: string, value: string | undefined): void {
     const { writes, reads, locked, startTs } = this.record;
-    this.#writeReceipt(key);
+    this.#writeMarker(key);
     locked.add(key);
     if (writes.has(key)) return assert.equal(value, writes.get(key), `its own write of ${key} is not read`);
     // An optimistic transaction reads its snapshot, and the commit verifies that the value is still the
@@ -213,8 +213,8 @@ export class RecordedTxn extends RecordedReads {
 }
 
 /** Strips the writer's suffix from a value. */
-export function valueOf(unique: string | undefined): string | undefined {
-  return unique?.slice(0, unique.lastIndexOf("/"));
+export function valueOf(uniqueValue: string | undefined): string | undefined {
+  return uniqueValue?.slice(0, uniqueValue.lastIndexOf("/"));
 }
 
 /** Runs and commits one transaction, recording its operations and outcome. */
@@ -228,28 +228,28 @@ export async function runTxn(
     readonly readsPastOneIn?: number | undefined;
     /**
      * One in this many lock calls and commits gets a short timeout or an abort; see
-     * {@linkcode randomCallLimit}.
+     * {@linkcode randomCancellation}.
      */
     readonly cancelsOneIn?: number | undefined;
     readonly body: (txn: RecordedTxn) => Promise<void>;
   },
 ): Promise<Outcome> {
-  const nextLimit = (): CallLimit => randomCallLimit(sim, cancelsOneIn);
+  const nextCancellation = (): Cancellation => randomCancellation(sim, cancelsOneIn);
   const what = `${options.mode ?? "optimistic"} ${options.commit ?? "auto"}`;
   const isPipelined = options.pipelined !== undefined;
   let record: TxnRecord | undefined;
   try {
-    const past = readsPastOneIn === undefined || sim.random.int(readsPastOneIn) > 0
+    const pastTs = readsPastOneIn === undefined || sim.random.int(readsPastOneIn) > 0
       ? undefined
       : history.txns.at(-1)?.startTs as Timestamp | undefined;
-    const beganAt = past === undefined ? sim.tick() : 0;
-    const txn = await client.race(client.client.begin({ ...options, startTs: past }));
+    const beganAt = pastTs === undefined ? sim.tick() : 0;
+    const txn = await client.race(client.client.begin({ ...options, startTs: pastTs }));
     const { causalConsistency: isCausal = false } = options;
     record = history.add({ what, beganAt, startTs: txn.readTs, isCausal, isPipelined });
     // The outcome stays unknown if the client crashes.
     record.outcome = "unknown";
     try {
-      await client.race(body(new RecordedTxn(record, txn, nextLimit)));
+      await client.race(body(new RecordedTxn(record, txn, nextCancellation)));
     } catch (error) {
       if (error instanceof ClientCrashed) throw error;
       record.outcome = "failed";
@@ -259,13 +259,13 @@ export async function runTxn(
     record.commitCalledAt = sim.tick();
     try {
       const timeoutMs = sim.random.pick([400, 3_000, 10_000]);
-      const commitLimit = nextLimit();
+      const commitCancellation = nextCancellation();
       try {
-        const { commitTs } = await client.race(txn.commit({ timeoutMs, ...commitLimit.options }));
+        const { commitTs } = await client.race(txn.commit({ timeoutMs, ...commitCancellation.options }));
         recordCommit(sim, record, commitTs);
         return "committed";
       } catch (error) {
-        if (!commitLimit.isCauseOf(error)) throw error;
+        if (!commitCancellation.isCauseOf(error)) throw error;
         record.outcome = "failed";
         return "canceled";
       }
@@ -288,14 +288,14 @@ export async function runCall(
     readonly body: (txn: RecordedTxn) => Promise<void>;
   },
 ): Promise<Outcome> {
-  const nextLimit = (): CallLimit => randomCallLimit(sim, cancelsOneIn);
-  const callLimit = nextLimit();
+  const nextCancellation = (): Cancellation => randomCancellation(sim, cancelsOneIn);
+  const cancellation = nextCancellation();
   const { commit = "auto" } = options;
   const isPipelined = options.pipelined !== undefined;
   const attempts: TxnRecord[] = [];
   let beganAt = sim.tick();
   let info: CommitInfo | undefined;
-  const running = client.client.transaction(async (txn) => {
+  const txnPromise = client.client.transaction(async (txn) => {
     const what = `${txn.mode} ${commit} in a call${txn.readTs > txn.startTs ? ", locked ahead" : ""}`;
     // A pessimistic retry first locks the conflicting keys, and reads at that forUpdateTs.
     const readsLater = txn.mode === "pessimistic" && attempts.length > 0;
@@ -304,16 +304,16 @@ export async function runCall(
     for (const before of attempts) before.outcome = "failed";
     record.outcome = "unknown";
     attempts.push(record);
-    await body(new RecordedTxn(record, txn, nextLimit));
+    await body(new RecordedTxn(record, txn, nextCancellation));
     record.commitCalledAt = sim.tick();
     beganAt = sim.tick();
-  }, { ...options, ...callLimit.options, onCommit: (reported) => info = reported });
+  }, { ...options, ...cancellation.options, onCommit: (reported) => info = reported });
   try {
     try {
-      await client.race(running);
+      await client.race(txnPromise);
     } catch (error) {
       const record = attempts.at(-1);
-      if (callLimit.isCauseOf(error)) {
+      if (cancellation.isCauseOf(error)) {
         if (record !== undefined) record.outcome = "failed";
         return "canceled";
       }
@@ -339,8 +339,8 @@ export async function runSnapshot(
 ): Promise<Outcome> {
   try {
     // A historical snapshot has no real-time constraint.
-    const isNow = options.ts === undefined && options.staleMs === undefined;
-    const beganAt = isNow ? sim.tick() : 0;
+    const isCurrentRead = options.ts === undefined && options.staleMs === undefined;
+    const beganAt = isCurrentRead ? sim.tick() : 0;
     const snapshot = await client.race(client.client.snapshot(options));
     const record = history.add({ what: "snapshot", beganAt, startTs: snapshot.ts });
     await client.race(body(new RecordedReads(record, snapshot)));
@@ -360,8 +360,8 @@ export async function resolveOutcomes(sim: Simulation, history: History): Promis
   const { client } = await sim.addClient();
   const snapshot = await client.snapshot({ timeoutMs: 60_000 });
   for (const txn of history.txns) {
-    if (txn.receipt === undefined) continue;
-    const found = await snapshot.getVersioned(txn.receipt);
+    if (txn.markerKey === undefined) continue;
+    const found = await snapshot.getVersioned(txn.markerKey);
     const reported = `#${txn.id} (${txn.what}) was reported as ${txn.outcome} at ${txn.commitTs}`;
     if (txn.outcome === "unknown") {
       txn.outcome = found === undefined ? "failed" : "committed";
@@ -416,17 +416,17 @@ function textOf(value: Uint8Array | undefined): string | undefined {
 /** An application-defined abort reason. */
 class CanceledError extends Error {}
 
-export interface CallLimit {
+export interface Cancellation {
   readonly options: CallOptions;
   /** Whether this timeout or abort caused the error. */
   isCauseOf(error: unknown): boolean;
 }
 
-const NO_LIMIT: CallLimit = { options: {}, isCauseOf: () => false };
+const NO_CANCELLATION: Cancellation = { options: {}, isCauseOf: () => false };
 
 /** Limits one in `oneIn` calls with a short timeout or an abort signal. */
-function randomCallLimit({ random, clock }: Simulation, oneIn: number): CallLimit {
-  if (oneIn === Infinity || random.int(oneIn) > 0) return NO_LIMIT;
+function randomCancellation({ random, clock }: Simulation, oneIn: number): Cancellation {
+  if (oneIn === Infinity || random.int(oneIn) > 0) return NO_CANCELLATION;
   const ms = random.pick([0, 1, 3, 8, 30, 200]) + random.next();
   if (random.int(2) === 0) {
     return {

@@ -35,17 +35,17 @@ export function replay(attempts: readonly Attempt[], { commits, final }: StoredH
   }
   let state: State = new Map();
   const versions = [{ ts: 0n, state }];
-  for (const [ts, tied] of [...byCommitTs].sort(([a], [b]) => a < b ? -1 : 1)) {
+  for (const [ts, sameTsAttempts] of [...byCommitTs].sort(([a], [b]) => a < b ? -1 : 1)) {
     // Stores choose the commit timestamps of async commit and 1PC, so ties occur. Any valid order is
     // accepted.
-    while (tied.length > 0) {
-      const runs = tied.map((attempt) => ({ attempt, ...run(attempt, state) }));
+    while (sameTsAttempts.length > 0) {
+      const runs = sameTsAttempts.map((attempt) => ({ attempt, ...run(attempt, state) }));
       const next = runs.find(({ difference }) => difference === undefined) ?? runs[0];
       if (next === undefined) break;
       if (next.difference !== undefined) {
         anomalies.push(`${next.attempt.startTs} at ${ts}: ${next.difference}`);
       }
-      tied.splice(tied.indexOf(next.attempt), 1);
+      sameTsAttempts.splice(sameTsAttempts.indexOf(next.attempt), 1);
       state = next.after;
     }
     versions.push({ ts, state });
@@ -56,13 +56,16 @@ export function replay(attempts: readonly Attempt[], { commits, final }: StoredH
   for (const attempt of attempts) {
     if (attempt.outcome !== "committed" || commits.has(attempt.startTs)) continue;
     // A commit without a version must match, and leave unchanged, the state at its start or a later one.
-    const fits = versions.slice(versions.findLastIndex(({ ts }) => ts <= attempt.startTs)).some(
-      ({ state }) => {
-        const { difference, after } = run(attempt, state);
-        return difference === undefined && isSame(state, after);
-      },
-    );
-    if (!fits) anomalies.push(`${attempt.startTs} wrote nothing, and fits no state since its start`);
+    const hasMatchingSnapshot = versions.slice(versions.findLastIndex(({ ts }) => ts <= attempt.startTs))
+      .some(
+        ({ state }) => {
+          const { difference, after } = run(attempt, state);
+          return difference === undefined && isSame(state, after);
+        },
+      );
+    if (!hasMatchingSnapshot) {
+      anomalies.push(`${attempt.startTs} wrote nothing, and fits no state since its start`);
+    }
   }
   return anomalies;
 }

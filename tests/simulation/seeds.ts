@@ -18,8 +18,8 @@ export async function forEachSeed(
 ): Promise<boolean> {
   const first = numberOf("TIKV_SEED");
   const firstDefault = FIRST_SEED + (differByRuntime ? count * runtimeIndex() : 0);
-  const many = numberOf("TIKV_SEEDS") ?? (first === undefined ? count : 1);
-  for (let i = 0; i < many; i++) {
+  const seedCount = numberOf("TIKV_SEEDS") ?? (first === undefined ? count : 1);
+  for (let i = 0; i < seedCount; i++) {
     const seed = (first ?? firstDefault) + i;
     try {
       await model(seed);
@@ -29,7 +29,7 @@ export async function forEachSeed(
       });
     }
   }
-  return first === undefined && many === count;
+  return first === undefined && seedCount === count;
 }
 
 function runtimeIndex(): number {

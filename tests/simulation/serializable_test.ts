@@ -11,7 +11,7 @@ test("serializable transactions are equivalent to a serial execution in commit t
   const isDefaultSeeds = await forEachSeed(2, async (seed) => {
     const result = await simulateMixed(seed, "serializable");
     committed += result.committed;
-    lockedAhead += result.lockedAhead;
+    lockedAhead += result.preLocked;
     assert.deepEqual(result.anomalies, []);
   }, { differByRuntime: true });
   if (isDefaultSeeds) {

@@ -69,25 +69,25 @@ const RAW: Checks = {
     assertKeys(puts.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
   },
   "coprocessor()": async ({ client, range }) => {
-    const replies = await client.raw.coprocessor("plugin", {
+    const responses = await client.raw.coprocessor("plugin", {
       version: "*",
       ranges: [range],
       data: new Uint8Array(),
     });
-    assertPartitions(replies.flatMap(({ ranges }) => ranges), range);
+    assertPartitions(responses.flatMap(({ ranges }) => ranges), range);
   },
   "plan().toRegionsOf()": async ({ client, range, keys }) => {
-    const replies = await client.plan(Rpc.rawScan, { limit: 100 })
+    const responses = await client.plan(Rpc.rawScan, { limit: 100 })
       .toRegionsOf(range, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run();
-    assertKeys(replies.flatMap(({ kvs }) => kvs.map(({ key }) => key)), keys);
+    assertKeys(responses.flatMap(({ kvs }) => kvs.map(({ key }) => key)), keys);
   },
   "plan().toKeys()": async ({ client, keys }) => {
-    const replies = await client.plan(Rpc.rawBatchGet, {}).toKeys(
+    const responses = await client.plan(Rpc.rawBatchGet, {}).toKeys(
       keys,
       (regionKeys) => ({ keys: regionKeys }),
     )
       .retryRegionErrors().run();
-    assertKeys(replies.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
+    assertKeys(responses.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
   },
 };
 
@@ -171,8 +171,8 @@ const TXN: Checks = {
     await txn.count(range);
     txn.put("~", "1");
     if (randomInt(2) === 0) return void await txn.commit();
-    await other.transaction((rival) =>
-      rival.put(keys[randomInt(keys.length)] as string, String(rival.startTs))
+    await other.transaction((otherTxn) =>
+      otherTxn.put(keys[randomInt(keys.length)] as string, String(otherTxn.startTs))
     );
     await assert.rejects(txn.commit(), { kind: "write-conflict" });
   },
@@ -217,11 +217,11 @@ async function runScenario(
   const observe: Interceptor = async (call, next) => {
     assert.ok(++requests < 20_000, "a busy loop");
     if (isMoving && randomInt(6) === 0) await changeRegions();
-    const reply = await next(call) as { regionError?: unknown; errors?: unknown[] };
-    if (reply.regionError !== undefined) regionErrorCount++;
-    else if ((reply.errors ?? []).length === 0) calls.push(call);
+    const response = await next(call) as { regionError?: unknown; errors?: unknown[] };
+    if (response.regionError !== undefined) regionErrorCount++;
+    else if ((response.errors ?? []).length === 0) calls.push(call);
     // The playground has no coprocessor plugins, so clear its error.
-    return call.method === "RawCoprocessor" ? { ...reply, error: "" } : reply;
+    return call.method === "RawCoprocessor" ? { ...response, error: "" } : response;
   };
   // Requests carry the keyspace prefix.
   const withoutPrefix = (value: unknown): unknown =>

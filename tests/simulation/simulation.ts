@@ -27,7 +27,7 @@ export interface SimulationOptions {
   readonly mode?: DataMode | undefined;
   readonly cluster?: Pick<PlaygroundOptions, "stores" | "pdMembers" | "apiVersion" | "scatterRegions">;
   /** The timeout in virtual time. */
-  readonly limitMs?: number | undefined;
+  readonly timeoutMs?: number | undefined;
   /** Draws the wall clock skew of each new client. */
   readonly skewMs?: ((sim: Simulation) => number) | undefined;
   /** Whether responses may be corrupt, so that protocol errors are expected. @default {false} */
@@ -59,14 +59,14 @@ export class SimClient {
 
   static async open(cluster: Playground, options: ConnectOptions): Promise<SimClient> {
     const state = { isCrashed: false };
-    const never = new Promise<never>(() => {});
+    const neverSettles = new Promise<never>(() => {});
     const client = await connect(cluster, {
       timeoutMs: 10_000,
       ...options,
       interceptors: [async (call, next) => {
-        if (state.isCrashed) return await never;
-        const reply = await next(call);
-        return state.isCrashed ? await never : reply;
+        if (state.isCrashed) return await neverSettles;
+        const response = await next(call);
+        return state.isCrashed ? await neverSettles : response;
       }, ...options.interceptors ?? []],
     });
     return new SimClient(client, state);
@@ -154,14 +154,14 @@ export class Simulation {
     const { environment } = this.cluster.connectOptions();
     const offsetMs = this.#skewMs?.(this) ?? 0;
     const { clock } = environment;
-    const skewed: Clock = {
+    const skewedClock: Clock = {
       now: () => clock.now(),
       wallNow: () => clock.wallNow() + offsetMs,
       timer: (ms, callback) => clock.timer(ms, callback),
     };
     const options = {
       interceptors: this.#interceptors,
-      ...(offsetMs === 0 ? {} : { environment: { ...environment, clock: skewed } }),
+      ...(offsetMs === 0 ? {} : { environment: { ...environment, clock: skewedClock } }),
     };
     for (;;) {
       try {
@@ -189,7 +189,7 @@ export async function simulate(
   body: (sim: Simulation) => Promise<() => Promise<void>>,
 ): Promise<void> {
   const { clients = 3, splitKeys = ["d", "h", "m"], hasFaults = true, clientsCrash = true } = options;
-  const { mode = "txn", interceptors = [], skewMs, limitMs = LIMIT_MS } = options;
+  const { mode = "txn", interceptors = [], skewMs, timeoutMs = TIMEOUT_MS } = options;
   const clock = new ManualClock();
   const random = new SeededRandom(seed);
   const environment = { clock, random: new SeededRandom(seed + 1_000_003) };
@@ -226,8 +226,8 @@ export async function simulate(
       assert.deepEqual(cluster.crashes, []);
       await sim.close();
     })(),
-    limitMs,
+    timeoutMs,
   );
 }
 
-const LIMIT_MS = 600_000;
+const TIMEOUT_MS = 600_000;

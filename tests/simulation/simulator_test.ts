@@ -5,20 +5,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { forEachSeed } from "./seeds.ts";
 import { runScenario } from "./simulator/run.ts";
-import { changedScenario, scenarioOf, shrink } from "./simulator/scenario.ts";
+import { generateScenario, overrideScenario, shrink } from "./simulator/scenario.ts";
 import { Digest } from "./simulator/trace.ts";
 
 /** Generous, because other tests may load the machine. */
-const LIMIT_MS = 900_000;
+const TIMEOUT_MS = 900_000;
 
 const GUARANTEE = "results are correct under faults, and the cluster recovers afterwards";
 
 // Each runtime runs different seeds, since `tests/tools/simulate_test.ts` shows that traces match across
 // runtimes. The gate runs Deno's 100. The nightly workflow runs all 300 and continues from there.
-test(`simulator: ${GUARANTEE}`, { timeout: LIMIT_MS }, async () => {
+test(`simulator: ${GUARANTEE}`, { timeout: TIMEOUT_MS }, async () => {
   const totals = { committed: 0, raw: 0, requests: 0 };
   const isDefaultSeeds = await forEachSeed(100, async (seed) => {
-    const scenario = scenarioOf(seed);
+    const scenario = generateScenario(seed);
     const { stats, raw, requests } = await runScenario(scenario).catch(async (error: unknown) => {
       await runScenario(scenario, { hasStacks: true });
       throw error;
@@ -65,7 +65,9 @@ test("Digest distinguishes values, field names, types and order", () => {
 });
 
 test("shrink() reduces a failing scenario to a minimal one", async () => {
-  const scenario = changedScenario(scenarioOf(7), { faults: ["split", "merge", "cut-pd", "bounce-pd"] });
+  const scenario = overrideScenario(generateScenario(7), {
+    faults: ["split", "merge", "cut-pd", "bounce-pd"],
+  });
   const minimalScenario = await shrink(
     scenario,
     ({ faults, workers }) => Promise.resolve(faults.includes("merge") && workers > 1),
@@ -77,6 +79,6 @@ test("shrink() reduces a failing scenario to a minimal one", async () => {
 
 test("changedScenario() rejects unknown fields, wrong types and a new seed", () => {
   for (const changes of [{ step: 1 }, { steps: "1" }, { seed: 2 }, { faults: "split" }]) {
-    assert.throws(() => changedScenario(scenarioOf(1), changes), RangeError);
+    assert.throws(() => overrideScenario(generateScenario(1), changes), RangeError);
   }
 });

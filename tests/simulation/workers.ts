@@ -21,8 +21,8 @@ export class OutcomeStats {
 
   /** The fraction of steps that committed. */
   get commitRatio(): number {
-    const all = Object.values(this.outcomes).reduce((sum, count) => sum + count, 0);
-    return (this.outcomes.committed ?? 0) / all;
+    const total = Object.values(this.outcomes).reduce((sum, count) => sum + count, 0);
+    return (this.outcomes.committed ?? 0) / total;
   }
 
   addPath(path: string | undefined): void {
@@ -75,9 +75,9 @@ export function randomReplicaRead({ random }: Simulation): SnapshotOptions {
 export function sample<T>({ random }: Simulation, list: readonly T[], count: number): T[] {
   const rest = [...list];
   return Array.from({ length: Math.min(count, list.length) }, () => {
-    const [one] = rest.splice(random.int(rest.length), 1);
-    assert.ok(one !== undefined);
-    return one;
+    const [picked] = rest.splice(random.int(rest.length), 1);
+    assert.ok(picked !== undefined);
+    return picked;
   });
 }
 

@@ -16,105 +16,110 @@ function idsOf(plugin: Deno.lint.Plugin, file: string, source: string): string[]
 interface Case {
   readonly rule: string;
   readonly file: string;
-  readonly bad: string;
-  readonly good: string;
+  readonly invalid: string;
+  readonly valid: string;
 }
 
 const STYLE_CASES: readonly Case[] = [
-  { rule: "style/spdx", file: "src/raw/raw.ts", bad: "const a = 1;\n", good: SPDX },
+  { rule: "style/spdx", file: "src/raw/raw.ts", invalid: "const a = 1;\n", valid: SPDX },
   {
     rule: "style/explicit-exports",
     file: "src/raw/raw.ts",
-    bad: SPDX + 'export * from "./a.ts";',
-    good: SPDX + 'export { a } from "./a.ts";',
+    invalid: SPDX + 'export * from "./a.ts";',
+    valid: SPDX + 'export { a } from "./a.ts";',
   },
   {
     rule: "style/explicit-exports",
     file: "src/raw/raw.ts",
-    bad: SPDX + "export default 1;",
-    good: SPDX + 'export * as a from "./a.ts";',
+    invalid: SPDX + "export default 1;",
+    valid: SPDX + 'export * as a from "./a.ts";',
   },
   {
     rule: "style/erasable",
     file: "src/raw/raw.ts",
-    bad: SPDX + "enum A { B }",
-    good: SPDX + 'type A = "b";',
+    invalid: SPDX + "enum A { B }",
+    valid: SPDX + 'type A = "b";',
   },
   {
     rule: "style/erasable",
     file: "src/raw/raw.ts",
-    bad: SPDX + "namespace A { export const b = 1; }",
-    good: SPDX + "const A = { b: 1 };",
+    invalid: SPDX + "namespace A { export const b = 1; }",
+    valid: SPDX + "const A = { b: 1 };",
   },
   {
     rule: "style/erasable",
     file: "src/raw/raw.ts",
-    bad: SPDX + "class A { constructor(readonly b: number) {} }",
-    good: SPDX + "class A { constructor(b: number) { b; } }",
+    invalid: SPDX + "class A { constructor(readonly b: number) {} }",
+    valid: SPDX + "class A { constructor(b: number) { b; } }",
   },
-  { rule: "style/erasable", file: "src/raw/raw.ts", bad: SPDX + "@d class A {}", good: SPDX + "class A {}" },
+  {
+    rule: "style/erasable",
+    file: "src/raw/raw.ts",
+    invalid: SPDX + "@d class A {}",
+    valid: SPDX + "class A {}",
+  },
   {
     rule: "style/no-using",
     file: "src/raw/raw.ts",
-    bad: SPDX + "async function f() { await using a = g(); }",
-    good: SPDX + "async function f() { const a = g(); }",
+    invalid: SPDX + "async function f() { await using a = g(); }",
+    valid: SPDX + "async function f() { const a = g(); }",
   },
   {
     rule: "style/no-runtime",
     file: "src/raw/raw.ts",
-    bad: SPDX + 'import net from "node:net";',
-    good: SPDX + 'import net from "./net.ts";',
+    invalid: SPDX + 'import net from "node:net";',
+    valid: SPDX + 'import net from "./net.ts";',
   },
   {
     rule: "style/no-runtime",
     file: "src/raw/raw.ts",
-    bad: SPDX + "Deno.exit();",
-    good: SPDX + "a.Deno.exit();",
+    invalid: SPDX + "Deno.exit();",
+    valid: SPDX + "a.Deno.exit();",
   },
   {
     rule: "style/no-runtime",
     file: "src/raw/raw.ts",
-    bad: SPDX + "console.log(1);",
-    good: SPDX + "observer.log(1);",
+    invalid: SPDX + "console.log(1);",
+    valid: SPDX + "observer.log(1);",
   },
   {
     rule: "style/no-ambient",
     file: "src/raw/raw.ts",
-    bad: SPDX + "const a = Date.now();",
-    good: SPDX + "const a = clock.now();",
+    invalid: SPDX + "const a = Date.now();",
+    valid: SPDX + "const a = clock.now();",
   },
   {
     rule: "style/no-ambient",
     file: "src/raw/raw.ts",
-    bad: SPDX + "setTimeout(f, 1);",
-    good: SPDX + "clock.timer(1, f);",
+    invalid: SPDX + "setTimeout(f, 1);",
+    valid: SPDX + "clock.timer(1, f);",
   },
   {
     rule: "style/no-ambient",
     file: "src/raw/raw.ts",
-    bad: SPDX + "Math.random();",
-    good: SPDX + "Math.floor(1);",
+    invalid: SPDX + "Math.random();",
+    valid: SPDX + "Math.floor(1);",
   },
   {
     rule: "style/no-message-match",
     file: "src/raw/raw.ts",
-    bad: SPDX + 'if (error.message.includes("x")) f();',
-    good: SPDX + 'if (error.kind === "x") f();',
+    invalid: SPDX + 'if (error.message.includes("x")) f();',
+    valid: SPDX + 'if (error.kind === "x") f();',
   },
   {
     rule: "style/no-real-time-tests",
     file: "tests/unit/raw/raw_test.ts",
-    bad: SPDX + "setTimeout(f, 1);",
-    good: SPDX + "clock.timer(1, f);",
+    invalid: SPDX + "setTimeout(f, 1);",
+    valid: SPDX + "clock.timer(1, f);",
   },
-  { rule: "style/file-name", file: "src/raw/rawClient.ts", bad: SPDX, good: "" },
-  { rule: "style/file-name", file: "src/raw/utils.ts", bad: SPDX, good: "" },
+  { rule: "style/file-name", file: "src/raw/rawClient.ts", invalid: SPDX, valid: "" },
+  { rule: "style/file-name", file: "src/raw/utils.ts", invalid: SPDX, valid: "" },
 ];
 
-for (const { rule, file, bad, good } of STYLE_CASES) {
-  test(`${rule} fires in ${file} for ${JSON.stringify(bad.slice(SPDX.length, SPDX.length + 40))}`, () => {
-    assert.ok(idsOf(style, file, bad).includes(rule));
-    if (good !== "") assert.ok(!idsOf(style, file, good).includes(rule));
+for (const { rule, file, invalid, valid } of STYLE_CASES) {
+  test(`${rule} fires in ${file} for ${JSON.stringify(invalid.slice(SPDX.length, SPDX.length + 40))}`, () => {
+    assert.ok(idsOf(style, file, invalid).includes(rule));
+    if (valid !== "") assert.ok(!idsOf(style, file, valid).includes(rule));
   });
 }
 
@@ -131,9 +136,9 @@ test("layers/no-upward-import fires for an import of a higher layer", () => {
 });
 
 test("layers/no-cycle reports import cycles, including type-only and transitive ones", () => {
-  const bad = SPDX + 'import type { A } from "./dial.ts";';
-  assert.deepEqual(idsOf(layers, "src/rpc/http2/tls.ts", bad), ["layers/no-cycle"]);
-  assert.deepEqual(idsOf(layers, "src/rpc/http2/connection_lost.ts", bad), ["layers/no-cycle"]);
+  const invalid = SPDX + 'import type { A } from "./dial.ts";';
+  assert.deepEqual(idsOf(layers, "src/rpc/http2/tls.ts", invalid), ["layers/no-cycle"]);
+  assert.deepEqual(idsOf(layers, "src/rpc/http2/connection_lost.ts", invalid), ["layers/no-cycle"]);
   assert.deepEqual(idsOf(layers, "src/rpc/http2/tls.ts", SPDX + 'import { readPem } from "./pem.ts";'), []);
 });
 

@@ -29,9 +29,9 @@ test("mutants remove statements, and awaits whose removal can change behavior", 
 test("instrument() embeds all mutants of a source, each behind a switch", () => {
   const source = "(a) => { let b = 0; if (a > 1 && a < 9) b += a - 1; return b; }";
   const mutants = mutantsOf("a.ts", source).map((mutant, id) => ({ id, mutant }));
-  const resultsWith = (fault: number): unknown[] => {
+  const resultsWith = (mutantId: number): unknown[] => {
     const make = new Function("isFaulty", `return ${instrument(source, mutants)}`);
-    return [0, 1, 2, 5, 9].map(make((id: number) => id === fault));
+    return [0, 1, 2, 5, 9].map(make((id: number) => id === mutantId));
   };
   assert.deepEqual(resultsWith(-1), [0, 0, 1, 4, 0]);
   const changed = new Map(mutants.map(({ id, mutant }) => [mutant.change, resultsWith(id)]));

@@ -12,17 +12,17 @@ interface User {
 type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends (<T>() => T extends B ? 1 : 2) ? true : false;
 
 /** `same<A>()(value, true)` compiles only if the value has exactly this type. */
-function same<A>(): <B>(value: B, isSame: Equal<A, B>) => void {
+function expectType<A>(): <B>(value: B, isSame: Equal<A, B>) => void {
   return () => {};
 }
 
 function checkByteApi(raw: Raw): void {
-  same<Promise<Uint8Array | undefined>>()(raw.get("k"), true);
-  same<Promise<Uint8Array | undefined>>()(raw.get(new Uint8Array(1)), true);
-  same<Promise<ReadonlyKeyMap<Uint8Array>>>()(raw.batchGet(["a", new Uint8Array(1)]), true);
-  same<Promise<Entry[]>>()(raw.scan({ prefix: "a" }).toArray(), true);
-  same<Promise<Uint8Array[]>>()(raw.scanKeys({ start: "a", end: new Uint8Array(1) }).toArray(), true);
-  same<Promise<SwapResult<ByteValues>>>()(raw.atomic().putIfAbsent("k", "v"), true);
+  expectType<Promise<Uint8Array | undefined>>()(raw.get("k"), true);
+  expectType<Promise<Uint8Array | undefined>>()(raw.get(new Uint8Array(1)), true);
+  expectType<Promise<ReadonlyKeyMap<Uint8Array>>>()(raw.batchGet(["a", new Uint8Array(1)]), true);
+  expectType<Promise<Entry[]>>()(raw.scan({ prefix: "a" }).toArray(), true);
+  expectType<Promise<Uint8Array[]>>()(raw.scanKeys({ start: "a", end: new Uint8Array(1) }).toArray(), true);
+  expectType<Promise<SwapResult<ByteValues>>>()(raw.atomic().putIfAbsent("k", "v"), true);
   void raw.batchPut(new Map([["a", "1"]]));
   // @ts-expect-error a number is not a key
   void raw.get(5);
@@ -40,17 +40,17 @@ function checkByteApi(raw: Raw): void {
 
 function checkViews(raw: Raw): void {
   const users = raw.sub("user/", { key: codec.utf8, value: codec.json<User>() });
-  same<Promise<User | undefined>>()(users.get("ada"), true);
-  same<Promise<ReadonlyKeyMap<User, string>>>()(users.batchGet(["ada"]), true);
-  same<Promise<Entry<string, User>[]>>()(users.scan({}).toArray(), true);
+  expectType<Promise<User | undefined>>()(users.get("ada"), true);
+  expectType<Promise<ReadonlyKeyMap<User, string>>>()(users.batchGet(["ada"]), true);
+  expectType<Promise<Entry<string, User>[]>>()(users.scan({}).toArray(), true);
   // @ts-expect-error a key is a string here
   void users.get(new Uint8Array(1));
   // @ts-expect-error a value is a user here
   void users.put("ada", "Ada");
   const germanUsers = users.sub("de/");
-  same<Promise<User | undefined>>()(germanUsers.get("max"), true);
+  expectType<Promise<User | undefined>>()(germanUsers.get("max"), true);
   const counts = users.sub("n/", { value: codec.uint64 }).atomic();
-  same<Promise<bigint | undefined>>()(counts.get("max"), true);
+  expectType<Promise<bigint | undefined>>()(counts.get("max"), true);
   void counts.compareAndSwap("max", { expect: null, value: 1n });
   // @ts-expect-error a value is a bigint here
   void counts.compareAndSwap("max", { expect: 1, value: 2n });
@@ -72,7 +72,7 @@ function checkPlans(client: Client): void {
   // @ts-expect-error a plan without a target cannot be run
   void start.run;
   const plan = start.toRegionsOf({}, ({ start, end }) => ({ ranges: [{ startKey: start, endKey: end }] }));
-  same<Promise<bigint>>()(plan.merge(0n, (sum, response) => sum ^ response.checksum).run(), true);
+  expectType<Promise<bigint>>()(plan.merge(0n, (sum, response) => sum ^ response.checksum).run(), true);
   // @ts-expect-error the request has no such field
   client.plan(Rpc.rawChecksum, { algorithms: 0 });
 }

@@ -23,19 +23,19 @@ interface User {
 type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends (<T>() => T extends B ? 1 : 2) ? true : false;
 
 /** `same<A>()(value, true)` compiles only if the value has exactly this type. */
-function same<A>(): <B>(value: B, isSame: Equal<A, B>) => void {
+function expectType<A>(): <B>(value: B, isSame: Equal<A, B>) => void {
   return () => {};
 }
 
 const users = { key: codec.utf8, value: codec.json<User>() };
 
 function checkTransactionCall(client: Client): void {
-  same<Promise<number>>()(client.transaction(() => 1), true);
-  same<Promise<string | undefined>>()(
+  expectType<Promise<number>>()(client.transaction(() => 1), true);
+  expectType<Promise<string | undefined>>()(
     client.transaction((txn) => txn.sub("", users).get("1").then((user) => user?.name)),
     true,
   );
-  same<Promise<void>>()(client.transaction((txn) => txn.put("k", "v")), true);
+  expectType<Promise<void>>()(client.transaction((txn) => txn.put("k", "v")), true);
   const details = new TransactionDetails();
   void client.transaction(() => {}, { maxAttempts: 3, pessimisticAfter: 1, mode: "pessimistic", details });
   // @ts-expect-error each attempt gets a new startTs
@@ -49,15 +49,15 @@ function checkTransactionCall(client: Client): void {
 }
 
 function checkViews(txn: Transaction): void {
-  same<Promise<Uint8Array | undefined>>()(txn.get("k"), true);
+  expectType<Promise<Uint8Array | undefined>>()(txn.get("k"), true);
   const view = txn.sub("user/", users);
-  same<Promise<User | undefined>>()(view.get("1"), true);
-  same<Promise<User | undefined>>()(view.getForUpdate("1"), true);
-  same<Promise<ReadonlyKeyMap<User, string>>>()(view.batchGet(["1"]), true);
-  same<Promise<Entry<string, User>[]>>()(view.scan({ prefix: "1" }).toArray(), true);
-  same<Promise<string[]>>()(view.scanKeys({}).toArray(), true);
-  same<Promise<number>>()(view.statement((before) => before.get("1").then(() => 1)), true);
-  same<Promise<CommitResult>>()(view.commit(), true);
+  expectType<Promise<User | undefined>>()(view.get("1"), true);
+  expectType<Promise<User | undefined>>()(view.getForUpdate("1"), true);
+  expectType<Promise<ReadonlyKeyMap<User, string>>>()(view.batchGet(["1"]), true);
+  expectType<Promise<Entry<string, User>[]>>()(view.scan({ prefix: "1" }).toArray(), true);
+  expectType<Promise<string[]>>()(view.scanKeys({}).toArray(), true);
+  expectType<Promise<number>>()(view.statement((before) => before.get("1").then(() => 1)), true);
+  expectType<Promise<CommitResult>>()(view.commit(), true);
   view.put("1", { name: "Ada" });
   // @ts-expect-error the value is a user
   view.put("1", "Ada");

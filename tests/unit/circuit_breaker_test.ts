@@ -8,12 +8,12 @@ import { ManualClock } from "../../src/testing/mod.ts";
 function setup(options: { readonly probes?: number } = {}): {
   readonly clock: ManualClock;
   readonly breaker: CircuitBreaker;
-  readonly opened: () => number;
+  readonly openCount: () => number;
   /** Attempts `count` calls with this outcome and returns how many were admitted. */
   readonly calls: (outcome: CircuitOutcome, count: number) => number;
 } {
   const clock = new ManualClock();
-  let opened = 0;
+  let openCount = 0;
   const settings = {
     errorPercent: 50,
     windowMs: 10_000,
@@ -22,7 +22,7 @@ function setup(options: { readonly probes?: number } = {}): {
     probes: 1,
     ...options,
   };
-  const breaker = new CircuitBreaker(clock, settings, () => void opened++);
+  const breaker = new CircuitBreaker(clock, settings, () => void openCount++);
   const calls = (outcome: CircuitOutcome, count: number): number => {
     let admitted = 0;
     for (let i = 0; i < count; i++) {
@@ -32,12 +32,12 @@ function setup(options: { readonly probes?: number } = {}): {
     }
     return admitted;
   };
-  return { clock, breaker, opened: () => opened, calls };
+  return { clock, breaker, openCount: () => openCount, calls };
 }
 
 test("[PD-019] the breaker opens after a window that reaches both the call and the error threshold", async () => {
   for (
-    const [served, overloaded, isOpen] of [
+    const [successCount, overloadCount, isOpen] of [
       [10, 10, true],
       [11, 10, false],
       [0, 19, false],
@@ -45,25 +45,32 @@ test("[PD-019] the breaker opens after a window that reaches both the call and t
       [30, 0, false],
     ] as const
   ) {
-    const { clock, calls, opened } = setup();
-    assert.equal(calls("served", served) + calls("overloaded", overloaded), served + overloaded);
-    assert.equal(opened(), 0, "the error rate is evaluated at the end of the window");
+    const { clock, calls, openCount } = setup();
+    assert.equal(
+      calls("served", successCount) + calls("overloaded", overloadCount),
+      successCount + overloadCount,
+    );
+    assert.equal(openCount(), 0, "the error rate is evaluated at the end of the window");
     await clock.advance(10_000);
-    assert.deepEqual([calls("served", 1), opened()], isOpen ? [0, 1] : [1, 0], `${served}, ${overloaded}`);
+    assert.deepEqual(
+      [calls("served", 1), openCount()],
+      isOpen ? [0, 1] : [1, 0],
+      `${successCount}, ${overloadCount}`,
+    );
   }
 });
 
 test("[PD-019] errors do not accumulate across windows", async () => {
-  const { clock, calls, opened } = setup();
+  const { clock, calls, openCount } = setup();
   calls("overloaded", 19);
   await clock.advance(10_000);
   calls("overloaded", 19);
   await clock.advance(10_000);
-  assert.deepEqual([calls("overloaded", 1), opened()], [1, 0]);
+  assert.deepEqual([calls("overloaded", 1), openCount()], [1, 0]);
 });
 
 test("[PD-019] after the cooldown, the breaker admits only the configured number of probes", async () => {
-  const { clock, breaker, calls, opened } = setup({ probes: 2 });
+  const { clock, breaker, calls, openCount } = setup({ probes: 2 });
   calls("overloaded", 20);
   await clock.advance(10_000);
   assert.equal(calls("served", 3), 0);
@@ -75,13 +82,13 @@ test("[PD-019] after the cooldown, the breaker admits only the configured number
   first?.("served");
   assert.equal(breaker.enter(), undefined, "a probe is still in flight");
   second?.("overloaded");
-  assert.deepEqual([calls("served", 1), opened()], [0, 2]);
+  assert.deepEqual([calls("served", 1), openCount()], [0, 2]);
   await clock.advance(5_000);
   assert.equal(calls("served", 9), 9);
 });
 
 test("[PD-019] a canceled probe frees its slot, and late responses are ignored", async () => {
-  const { clock, breaker, calls, opened } = setup();
+  const { clock, breaker, calls, openCount } = setup();
   const reportLateCall = breaker.enter();
   calls("overloaded", 20);
   await clock.advance(10_000);
@@ -91,5 +98,5 @@ test("[PD-019] a canceled probe frees its slot, and late responses are ignored",
   reportLateCall?.("overloaded");
   assert.equal(breaker.enter(), undefined);
   reportProbe?.("canceled");
-  assert.deepEqual([calls("served", 2), opened()], [2, 1]);
+  assert.deepEqual([calls("served", 2), openCount()], [2, 1]);
 });

@@ -122,7 +122,7 @@ test("[KS-001] [RAW-022] resolveSettings() accepts each API version, and a keysp
 });
 
 test("resolveSettings() throws TypeError for wrong types and RangeError for wrong values", () => {
-  for (const [index, [options, expected]] of BAD_OPTIONS.entries()) {
+  for (const [index, [options, expected]] of INVALID_OPTIONS.entries()) {
     assert.throws(() => resolveSettings(options as ClientOptions), expected, `row ${index}`);
   }
 });
@@ -186,7 +186,7 @@ test("observe and logger both receive events", () => {
   assert.deepEqual(received, ["warn", "warning", "info", "pd-leader", "rpc"]);
 });
 
-const BAD_OPTIONS: readonly [options: unknown, expected: ErrorConstructor][] = [
+const INVALID_OPTIONS: readonly [options: unknown, expected: ErrorConstructor][] = [
   [{ unknown: 1 }, TypeError],
   [[], TypeError],
   ["http://pd:2379", TypeError],

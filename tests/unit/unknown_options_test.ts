@@ -7,7 +7,7 @@ import { Pd } from "../../src/pd/mod.ts";
 import { fault, MemoryNetwork, Playground } from "../../src/playground/mod.ts";
 
 /** An untyped call, as from JavaScript. */
-type Loose = (...args: unknown[]) => unknown;
+type UntypedFunction = (...args: unknown[]) => unknown;
 
 test("every options object rejects an unknown option and suggests the closest name", async () => {
   await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["orders"] });
@@ -92,7 +92,7 @@ test("every options object rejects an unknown option and suggests the closest na
     "snapshot.get": ["timeout", "timeoutMs", (o) => snapshot.get("a", o)],
     "snapshot.scan": ["sampleSteps", "sampleStep", (o) => snapshot.scan({}, o)],
     "snapshot.sub": ["values", "value", (o) => snapshot.sub("a", o)],
-    "locks.resolve": ["onlythese", "onlyThese", (o) => (locks.resolve as Loose)({}, o)],
+    "locks.resolve": ["onlythese", "onlyThese", (o) => (locks.resolve as UntypedFunction)({}, o)],
     "locks.scan": ["maxTS", "maxTs", (o) => locks.scan({}, o)],
     "client.gc": ["wait", "waitMs", (o) => client.gc({ keepMs: 0 }, o)],
     "client.gc, keepMs": ["keep", "keepMs", (o) => client.gc(o)],
@@ -110,7 +110,7 @@ test("every options object rejects an unknown option and suggests the closest na
     "pd.gc.deleteBarrier": ["global", "isGlobal", (o) => client.pd.safePoints.deleteBarrier("b", o)],
   };
 
-  const wrong: string[] = [];
+  const misspelled: string[] = [];
   for (const [name, [option, suggestion, call]] of Object.entries(calls)) {
     let message = "no error";
     try {
@@ -119,9 +119,9 @@ test("every options object rejects an unknown option and suggests the closest na
       message = error instanceof TypeError ? error.message : String(error);
     }
     if (!message.endsWith(`unknown option "${option}", did you mean "${suggestion}"`)) {
-      wrong.push(`${name}: ${message}`);
+      misspelled.push(`${name}: ${message}`);
     }
   }
-  assert.deepEqual(wrong, []);
+  assert.deepEqual(misspelled, []);
   assert.equal(await raw.sub("", { key: codec.utf8 }).get("a"), undefined);
 });

@@ -8,9 +8,9 @@ import { cpuUsage } from "node:process";
 import { parseArgs } from "node:util";
 import { Porcupine } from "../../tests/checkers/porcupine.ts";
 import {
-  changedScenario,
+  generateScenario,
+  overrideScenario,
   type Scenario,
-  scenarioOf,
   shrink,
 } from "../../tests/simulation/simulator/scenario.ts";
 import { runAll, Thread } from "../../tests/simulation/simulator/threads.ts";
@@ -43,7 +43,7 @@ function planOf(args: readonly string[]): Plan {
   const jobs = numberOf("--jobs", values.jobs ?? `${availableParallelism()}`, { min: 1, isWhole: true });
   const changes: unknown = JSON.parse(values.with ?? "{}");
   if (typeof changes !== "object" || changes === null) throw new RangeError(`--with is ${values.with}`);
-  changedScenario(scenarioOf(seed), changes as Plan["changes"]);
+  overrideScenario(generateScenario(seed), changes as Plan["changes"]);
   return {
     seed,
     seeds: hours > 0 && values.seeds === undefined ? Infinity : seeds,
@@ -65,7 +65,9 @@ function numberOf(
 
 /** Yields the scenarios until the seeds or the time run out. */
 function* scenariosOf({ seed, seeds, until, changes }: Plan): Generator<Scenario> {
-  for (let i = 0; i < seeds && Date.now() < until; i++) yield changedScenario(scenarioOf(seed + i), changes);
+  for (let i = 0; i < seeds && Date.now() < until; i++) {
+    yield overrideScenario(generateScenario(seed + i), changes);
+  }
 }
 
 /** Checks the raw history for linearizability, if Porcupine is available. */

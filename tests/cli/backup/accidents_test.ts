@@ -21,7 +21,7 @@ import {
   assertExit,
   type CliProcess,
   delayedCommit,
-  deleteUnannounced,
+  deleteRangeDirectly,
   flipBit,
   readManifest,
   startCli,
@@ -54,15 +54,15 @@ class Model {
     return this.#events.flatMap(({ fromTs, toTs }) => [fromTs - 1n, toTs]);
   }
 
-  stateAt(ts: bigint, edge: "fromTs" | "toTs" = "toTs"): State {
+  stateAt(ts: bigint, bound: "fromTs" | "toTs" = "toTs"): State {
     const state: State = new Map();
-    for (const event of this.#events) if (event[edge] <= ts) event.apply(state);
+    for (const event of this.#events) if (event[bound] <= ts) event.apply(state);
     return state;
   }
 
   assertEqual(actual: readonly string[], ts: bigint): void {
-    const [before, after] = (["toTs", "fromTs"] as const).map((edge) =>
-      [...this.stateAt(ts, edge)].sort(([a], [b]) => a < b ? -1 : 1)
+    const [before, after] = (["toTs", "fromTs"] as const).map((bound) =>
+      [...this.stateAt(ts, bound)].sort(([a], [b]) => a < b ? -1 : 1)
         .map(([key, value]) => `${key}=${hex(utf8Encode(value))}`)
     );
     if (actual.join() !== after?.join()) assert.deepEqual(actual, before, `at ${ts}`);
@@ -77,7 +77,7 @@ interface Source {
   stop(): Promise<void>;
 }
 
-function sourceOf(dataDir: string): Source {
+function createSource(dataDir: string): Source {
   if (FOLDER === undefined) {
     let cluster: Playground | undefined;
     return {
@@ -114,7 +114,7 @@ class Drill implements AsyncDisposable {
   #count = 0;
 
   constructor(file: (name: string) => string) {
-    this.#source = sourceOf(file("data"));
+    this.#source = createSource(file("data"));
     this.#directory = file("backup");
   }
 
@@ -130,9 +130,9 @@ class Drill implements AsyncDisposable {
     await this.#connect();
     await this.#write();
     await this.#catchUp();
-    const accidents = Object.entries(this.#accidents);
+    const faults = Object.entries(this.#faults);
     for (
-      const [name, injectFault] of this.#shuffled(Array.from({ length: rounds }, () => accidents).flat())
+      const [name, injectFault] of this.#shuffled(Array.from({ length: rounds }, () => faults).flat())
     ) {
       try {
         await cp(this.#directory, `${this.#directory}.before`, { recursive: true });
@@ -152,7 +152,7 @@ class Drill implements AsyncDisposable {
     assertExit(await tikv("backup", "verify", this.#directory), 0);
   }
 
-  readonly #accidents: Record<string, () => Promise<void>> = {
+  readonly #faults: Record<string, () => Promise<void>> = {
     "kill": async () => {
       await using cli = await this.#start("--snapshot-every", "1s");
       await untilRestorable(this.#directory, await this.#write(), cli);
@@ -181,7 +181,7 @@ class Drill implements AsyncDisposable {
     },
     "range deletion by another client": async () => {
       // Only the next snapshot can detect this deletion.
-      await this.#delete((prefix) => deleteUnannounced(this.#client, prefix));
+      await this.#delete((prefix) => deleteRangeDirectly(this.#client, prefix));
       await this.#catchUp("--snapshot");
     },
     "late commit": async () => {
@@ -230,11 +230,11 @@ class Drill implements AsyncDisposable {
     const [mutableFiles, sealedFiles] = [true, false].map((isMutable) =>
       names.filter((name) => /^(?:tail|manifest)/.test(name) === isMutable)
     );
-    const damagedPath = join(copy, this.#pick(names));
+    const corruptPath = join(copy, this.#pick(names));
     await this.#pick([
-      () => flipBit(damagedPath, this.#random.next()),
-      () => truncate(damagedPath, this.#randomInt(600)),
-      () => rm(damagedPath),
+      () => flipBit(corruptPath, this.#random.next()),
+      () => truncate(corruptPath, this.#randomInt(600)),
+      () => rm(corruptPath),
       // An interrupted transfer.
       () =>
         Promise.all(

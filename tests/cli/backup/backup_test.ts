@@ -33,13 +33,13 @@ function numberedEntries(prefix: string, count: number): Record<string, string> 
 }
 
 test("restore requires an empty target unless --replace is passed", async () => {
-  await using fx = await startBackupFixture();
-  const { client, write, restore } = fx;
+  await using fixture = await startBackupFixture();
+  const { client, write, restore } = fixture;
   await write({ "a/x/1": "1", "a/y/1": "1", "b": "outside" });
-  assertExit(await fx.backup(), 0, /restorable: /);
+  assertExit(await fixture.backup(), 0, /restorable: /);
   const ts = await write({ "a/x/1": undefined, "a/x/2": "2" });
   await write({ "a/x/2": "mistake", "a/z": "mistake", "a/y/1": undefined });
-  assertExit(await fx.backup(), 0);
+  assertExit(await fixture.backup(), 0);
   const [stateAtTs, latestState] = [await stateOf(client, "a/", ts), await stateOf(client, "a/")];
 
   assertExit(await restore(ts), 2, /Nothing is written: the target range has data, such as a\/x\/2/);
@@ -61,7 +61,7 @@ test("restore requires an empty target unless --replace is passed", async () => 
   assert.deepEqual([await stateOf(client, "a/"), (await stateOf(client, "b")).length], [stateAtTs, 1]);
 
   // The times that `backup list` prints are inside the window.
-  const [, from, to] = /^(\S+Z) +(\S+Z)/m.exec(await tikvOk("backup", "list", fx.directory)) ?? [];
+  const [, from, to] = /^(\S+Z) +(\S+Z)/m.exec(await tikvOk("backup", "list", fixture.directory)) ?? [];
   assertExit(await restore(from, "--to-prefix", "from/"), 0);
   assertExit(await restore(to, "--to-prefix", "to/"), 0);
   assert.deepEqual([await stateOf(client, "from/"), await stateOf(client, "to/")], [
@@ -71,18 +71,18 @@ test("restore requires an empty target unless --replace is passed", async () => 
 });
 
 test("--skip-damaged falls back to an older snapshot if newer ones are damaged", async () => {
-  await using fx = await startBackupFixture();
-  const { client, directory } = fx;
+  await using fixture = await startBackupFixture();
+  const { client, directory } = fixture;
   for (const key of ["a/1", "a/2", "a/3"]) {
-    await fx.write({ [key]: "value" });
-    assertExit(await fx.backup("--snapshot"), 0);
+    await fixture.write({ [key]: "value" });
+    assertExit(await fixture.backup("--snapshot"), 0);
   }
   const { snapshots, logs } = await readManifest(directory);
   for (const { name } of snapshots.slice(1).flatMap(({ parts }) => parts)) {
     await truncate(join(directory, name), 1);
   }
   const restore = (...args: string[]): Promise<CliResult> =>
-    fx.restore("latest", "--to-prefix", "b/", ...args);
+    fixture.restore("latest", "--to-prefix", "b/", ...args);
   assertExit(await restore(), 2, /is damaged[^]*Nothing is written; pass --skip-damaged/);
   assertExit(await restore("--skip-damaged"), 0, /^3 entries[^]*is damaged[^]*is damaged[^]*older snapshot/);
   assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/"));
@@ -109,8 +109,8 @@ test("restoring a named keyspace's backup into the DEFAULT keyspace requires an 
 });
 
 test("backup and restore warn of collection indexes outside the prefix, and reindex() rebuilds them", async () => {
-  await using fx = await startBackupFixture();
-  const { client } = fx;
+  await using fixture = await startBackupFixture();
+  const { client } = fixture;
   const users = defineCollection({
     prefix: "a/",
     key: codec.utf8,
@@ -118,83 +118,87 @@ test("backup and restore warn of collection indexes outside the prefix, and rein
     unique: { byEmail: (email) => email },
   });
   await client.transaction((txn) => users.in(txn).insert("ada", "a@example.org"));
-  assertExit(await fx.backup(), 0, /warning: .*"index\/a\/".* not backed up/);
+  assertExit(await fixture.backup(), 0, /warning: .*"index\/a\/".* not backed up/);
   await client.transaction(async (txn) => {
     await users.in(txn).delete("ada");
     await users.in(txn).insert("eve", "a@example.org");
   });
-  assertExit(await fx.restore("latest", "--replace"), 0, /warning: .*"index\/a\/".*reindex\(\)/);
+  assertExit(await fixture.restore("latest", "--replace"), 0, /warning: .*"index\/a\/".*reindex\(\)/);
   await users.reindex(client);
   assert.equal((await users.in(await client.snapshot()).byEmail.get("a@example.org"))?.key, "ada");
-  assertExit(await fx.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
+  assertExit(await fixture.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
 });
 
 test("a stopped backup's GC barrier protects its log; without the barrier, GC causes a gap that requires --snapshot", async () => {
-  await using fx = await startBackupFixture();
-  const { client } = fx;
+  await using fixture = await startBackupFixture();
+  const { client } = fixture;
   const runGc = async (): Promise<unknown> => client.gc(await client.pd.timestamp(), { waitMs: 0 });
-  assertExit(await fx.backup(), 0, /GC is held back/);
-  const protectedTs = await fx.write({ "a/1": "1" });
-  await fx.write({ "a/1": "2" });
+  assertExit(await fixture.backup(), 0, /GC is held back/);
+  const protectedTs = await fixture.write({ "a/1": "1" });
+  await fixture.write({ "a/1": "2" });
   await runGc();
-  assertExit(await fx.backup("--hold-gc", "0s"), 0);
+  assertExit(await fixture.backup("--hold-gc", "0s"), 0);
   assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
-  const collectedTs = await fx.write({ "a/1": "3" });
-  await fx.write({ "a/1": "4" });
+  const collectedTs = await fixture.write({ "a/1": "3" });
+  await fixture.write({ "a/1": "4" });
   await runGc();
-  assertExit(await fx.backup(), 2, /GC has passed the end of the log/);
-  assertExit(await fx.backup("--snapshot"), 0, /restorable: .*, and /);
-  assertExit(await tikv("backup", "verify", fx.directory), 0, /The log has a gap .*: GC had passed/);
-  assertExit(await fx.restore(collectedTs, "--to-prefix", "b/"), 2, /in a gap of the backup/);
-  assertExit(await fx.restore(protectedTs, "--to-prefix", "b/"), 0);
-  assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0);
+  assertExit(await fixture.backup(), 2, /GC has passed the end of the log/);
+  assertExit(await fixture.backup("--snapshot"), 0, /restorable: .*, and /);
+  assertExit(await tikv("backup", "verify", fixture.directory), 0, /The log has a gap .*: GC had passed/);
+  assertExit(await fixture.restore(collectedTs, "--to-prefix", "b/"), 2, /in a gap of the backup/);
+  assertExit(await fixture.restore(protectedTs, "--to-prefix", "b/"), 0);
+  assertExit(await fixture.restore("latest", "--to-prefix", "c/"), 0);
   assert.deepEqual([await stateOf(client, "b/"), await stateOf(client, "c/")], [["1=31"], ["1=34"]]);
 });
 
 test("a backup directory rejects another key range or a second process, and retention keeps unrelated files", async () => {
-  await using fx = await startBackupFixture();
-  const { directory, at } = fx;
-  assertExit(await tikv(...at, "backup", directory), 3, /keys that begin with "r"/);
+  await using fixture = await startBackupFixture();
+  const { directory, connectArgs } = fixture;
+  assertExit(await tikv(...connectArgs, "backup", directory), 3, /keys that begin with "r"/);
   assert.deepEqual(await readdir(directory), []);
   await mkdir(join(directory, "notes"));
-  assertExit(await fx.backup(), 2, /contains "notes" but no manifest.json/);
+  assertExit(await fixture.backup(), 2, /contains "notes" but no manifest.json/);
   await rm(join(directory, "notes"), { recursive: true });
-  const first = await fx.write({ "a/1": "1" });
+  const first = await fixture.write({ "a/1": "1" });
   const options = ["--prefix", "a/", "--snapshot-every", "1s", "--retain", "1s"];
-  await using cli = await startCli([...at, "backup", directory, ...options]);
+  await using cli = await startCli([...connectArgs, "backup", directory, ...options]);
   await untilRestorable(directory, first, cli);
   await writeFile(join(directory, "notes"), "");
-  assertExit(await fx.backup(), 2, /in use by another tikv backup: process \d+/);
-  const ts = await fx.write({ "a/1": "2" });
+  assertExit(await fixture.backup(), 2, /in use by another tikv backup: process \d+/);
+  const ts = await fixture.write({ "a/1": "2" });
   await until(
     async () => ((await readManifest(directory)).snapshots[0]?.ts ?? 0n) > ts,
     "retention",
     120_000,
   );
   assert.equal(await cli.kill("SIGTERM"), 143, cli.output);
-  assertExit(await fx.backup("--prefix", "b/"), 2, /is a backup of prefix "a\/" in .*not of prefix "b\/"/);
-  assertExit(await tikv(...at, "backup", directory, "--once"), 0);
+  assertExit(
+    await fixture.backup("--prefix", "b/"),
+    2,
+    /is a backup of prefix "a\/" in .*not of prefix "b\/"/,
+  );
+  assertExit(await tikv(...connectArgs, "backup", directory, "--once"), 0);
   const { snapshots, logs, checkpointTs } = await readManifest(directory);
   assert.deepEqual(
     (await readdir(directory)).sort(),
     [...filesOf({ snapshots, logs }).map(({ name }) => name), "manifest.json", "notes"].sort(),
   );
   assert.ok(logs.every(({ toTs }) => toTs > ts));
-  assertExit(await fx.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
+  assertExit(await fixture.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
   assertExit(
-    await fx.restore(formatTime(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
+    await fixture.restore(formatTime(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
     0,
     /^1 entries/,
   );
 });
 
 test("a snapshot and a restore resume after SIGKILL", async () => {
-  await using fx = await startBackupFixture();
-  const { cluster, client, directory, at } = fx;
-  await fx.write(numberedEntries("a/", 3_000));
+  await using fixture = await startBackupFixture();
+  const { cluster, client, directory, connectArgs } = fixture;
+  await fixture.write(numberedEntries("a/", 3_000));
   await cluster.split("a/102000");
   let rule = cluster.faults.add({ method: "KvScan", key: "a/102000" }, fault.dropRequest());
-  const command = [...at, "backup", directory, "--prefix", "a/"];
+  const command = [...connectArgs, "backup", directory, "--prefix", "a/"];
   await using stoppedBackup = await startCli(command);
   await until(() => rule.hits > 0, "the snapshot hangs", 120_000);
   const { pendingTs = assert.fail() } = await readManifest(directory);
@@ -202,21 +206,21 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   const unfinishedPath = join(directory, `.${part}.new`);
   await until(async () => (await scanSegment(unfinishedPath)).file.entries > 0, "a page is written", 120_000);
   await stoppedBackup.kill("SIGTERM");
-  const { file: saved } = await scanSegment(join(directory, part));
-  assert.ok(saved.entries > 0);
+  const { file: savedFile } = await scanSegment(join(directory, part));
+  assert.ok(savedFile.entries > 0);
   const { hits } = rule;
   await using killedBackup = await startCli(command);
   await until(() => rule.hits > hits, "the snapshot hangs again", 120_000);
   await killedBackup.kill();
   rule.remove();
-  assertExit(await fx.restore("latest"), 2, /no complete snapshot/);
-  await fx.write({ "a/100000": undefined });
-  assertExit(await fx.backup(), 0);
-  assert.deepEqual((await readManifest(directory)).snapshots[0]?.parts[0], saved);
+  assertExit(await fixture.restore("latest"), 2, /no complete snapshot/);
+  await fixture.write({ "a/100000": undefined });
+  assertExit(await fixture.backup(), 0);
+  assert.deepEqual((await readManifest(directory)).snapshots[0]?.parts[0], savedFile);
 
   rule = cluster.faults.add({ method: "KvPrewrite", skip: 1 }, fault.dropRequest());
   await using restore = await startCli([
-    ...at,
+    ...connectArgs,
     "restore",
     directory,
     "--until",
@@ -231,7 +235,7 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   const missingCount = 3_000 - (await stateOf(client, "b/")).length;
   assert.ok(missingCount > 0);
   assertExit(
-    await fx.restore(pendingTs, "--to-prefix", "b/", "--resume", "--json"),
+    await fixture.restore(pendingTs, "--to-prefix", "b/", "--resume", "--json"),
     0,
     RegExp(`"writes":${missingCount}`),
   );
@@ -239,20 +243,27 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
 });
 
 test("--dry-run counts the differences and writes nothing", async () => {
-  await using fx = await startBackupFixture();
-  await fx.write({ "a/1": "1", "a/2": "2", "a/3": "3", "a/4": "4" });
-  assertExit(await fx.backup(), 0);
-  await fx.write({ "a/1": undefined, "a/2": "other", "a/3": "other", "a/5": "5", "a/6": "6", "a/7": "7" });
-  const before = await stateOf(fx.client, "");
+  await using fixture = await startBackupFixture();
+  await fixture.write({ "a/1": "1", "a/2": "2", "a/3": "3", "a/4": "4" });
+  assertExit(await fixture.backup(), 0);
+  await fixture.write({
+    "a/1": undefined,
+    "a/2": "other",
+    "a/3": "other",
+    "a/5": "5",
+    "a/6": "6",
+    "a/7": "7",
+  });
+  const before = await stateOf(fixture.client, "");
   assertExit(
-    await fx.restore("latest", "--dry-run", "--replace"),
+    await fixture.restore("latest", "--dry-run", "--replace"),
     0,
     /1 would be added, 2 changed and 3 deleted\n\(no later snapshot.*$/,
   );
-  assertExit(await fx.restore("latest", "--dry-run"), 0, /needs --replace/);
-  const { out } = await fx.restore("latest", "--dry-run", "--to-prefix", "b/", "--json");
+  assertExit(await fixture.restore("latest", "--dry-run"), 0, /needs --replace/);
+  const { out } = await fixture.restore("latest", "--dry-run", "--to-prefix", "b/", "--json");
   assert.match(out, /"entries":4,"omitted":\[\],"added":4,"changed":0,"deleted":0/);
-  assert.deepEqual(await stateOf(fx.client, ""), before);
+  assert.deepEqual(await stateOf(fixture.client, ""), before);
 });
 
 test("backup and restore reject a URL as the directory, and --replace rejects an empty --prefix, --start or --end", async () => {
@@ -267,18 +278,22 @@ test("backup and restore reject a URL as the directory, and --replace rejects an
 });
 
 test("restore warns of indexes, expiry entries and queues created after the first backup run", async () => {
-  await using fx = await startBackupFixture();
+  await using fixture = await startBackupFixture();
   await using target = await startBackupFixture();
-  assertExit(await fx.backup(), 0, /^(?![^]*warning)/);
-  await fx.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
+  assertExit(await fixture.backup(), 0, /^(?![^]*warning)/);
+  await fixture.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
   const allWarnings = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;
-  assertExit(await fx.backup(), 0, /"index\/a\/" are not backed up/);
-  await rm(join(fx.directory, "manifest.json"));
-  assertExit(await tikv(...target.at, "restore", fx.directory, "--until", "latest"), 0, allWarnings);
+  assertExit(await fixture.backup(), 0, /"index\/a\/" are not backed up/);
+  await rm(join(fixture.directory, "manifest.json"));
+  assertExit(
+    await tikv(...target.connectArgs, "restore", fixture.directory, "--until", "latest"),
+    0,
+    allWarnings,
+  );
 
   // The backup contains these keys, but they are outside the restored range.
-  await tikvOk(...fx.at, "backup", target.directory, "--end", "r", "--once");
-  const restore = [...target.at, "restore", target.directory, "--until", "latest", "--replace"];
+  await tikvOk(...fixture.connectArgs, "backup", target.directory, "--end", "r", "--once");
+  const restore = [...target.connectArgs, "restore", target.directory, "--until", "latest", "--replace"];
   assertExit(await tikv(...restore, "--prefix", "a/"), 0, allWarnings);
   assertExit(await tikv(...restore), 0, /^(?![^]*warning)/);
 });

@@ -26,11 +26,11 @@ import { until } from "../../helpers/until.ts";
 const FIXTURES = fileURLToPath(new URL("../../compat/", import.meta.url));
 
 test("a missing or damaged file is reported before anything is written", async () => {
-  await using fx = await startBackupFixture();
-  const { directory } = fx;
+  await using fixture = await startBackupFixture();
+  const { directory } = fixture;
   for (const key of ["a/1", "a/2", "a/3"]) {
-    await fx.write({ [key]: "value" });
-    assertExit(await fx.backup(), 0);
+    await fixture.write({ [key]: "value" });
+    assertExit(await fixture.backup(), 0);
   }
   const { snapshots, logs } = await readManifest(directory);
   const [part = "", log = "", last = "", tail = ""] = [snapshots[0]?.parts[0], ...logs].map((file) =>
@@ -48,14 +48,14 @@ test("a missing or damaged file is reported before anything is written", async (
   ];
   await cp(directory, `${directory}.intact`, { recursive: true });
   const repair = (): Promise<void> => cp(`${directory}.intact`, directory, { recursive: true });
-  for (const [damage, message] of cases) {
-    await damage();
+  for (const [corrupt, message] of cases) {
+    await corrupt();
     assertExit(await tikv("backup", "verify", directory), 1, message);
-    assertExit(await fx.restore("latest", "--to-prefix", "b/"), 2, message);
-    assertExit(await fx.backup(), 2, message);
+    assertExit(await fixture.restore("latest", "--to-prefix", "b/"), 2, message);
+    assertExit(await fixture.backup(), 2, message);
     await repair();
   }
-  assert.deepEqual(await stateOf(fx.client, "b/"), []);
+  assert.deepEqual(await stateOf(fixture.client, "b/"), []);
 
   // A torn write at the end of the tail file is not corruption, nor is a manifest with CRLF, a BOM or UTF-16.
   const manifestPath = join(directory, "manifest.json");
@@ -69,33 +69,37 @@ test("a missing or damaged file is reported before anything is written", async (
 
   // If the tail file is damaged, the next backup run fetches its changes again.
   await flipBit(tail, 0.5);
-  assertExit(await fx.restore("latest", "--to-prefix", "b/"), 2, /tail.* is damaged[^]*pass --until \d+/);
-  await fx.write({ "a/4": "value" });
-  assertExit(await fx.backup(), 0, /fetching those changes again/);
+  assertExit(
+    await fixture.restore("latest", "--to-prefix", "b/"),
+    2,
+    /tail.* is damaged[^]*pass --until \d+/,
+  );
+  await fixture.write({ "a/4": "value" });
+  assertExit(await fixture.backup(), 0, /fetching those changes again/);
   assertExit(await tikv("backup", "verify", directory), 0);
 
   await rm(log);
   assertExit(await tikv("backup", "status", directory), 1, /is missing/);
-  assertExit(await fx.backup("--snapshot"), 0);
-  assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
+  assertExit(await fixture.backup("--snapshot"), 0);
+  assertExit(await fixture.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
 });
 
 test("a corrupt log file prevents restores only between its checkpoint and the next snapshot", async () => {
-  await using fx = await startBackupFixture();
-  const { directory, client } = fx;
-  await using cli = await startCli([...fx.at, "backup", directory, "--prefix", "a/"]);
+  await using fixture = await startBackupFixture();
+  const { directory, client } = fixture;
+  await using cli = await startCli([...fixture.connectArgs, "backup", directory, "--prefix", "a/"]);
   await untilRestorable(directory, await client.pd.timestamp(), cli);
-  const firstTs = await fx.write({ "a/1": "1" });
+  const firstTs = await fixture.write({ "a/1": "1" });
   await untilRestorable(directory, firstTs, cli);
-  const secondTs = await fx.write({ "a/2": "2" });
+  const secondTs = await fixture.write({ "a/2": "2" });
   await untilRestorable(directory, secondTs, cli);
   await cli.kill("SIGTERM");
   const { name, toTs } = (await readManifest(directory)).logs[0] ?? assert.fail();
-  assertExit(await fx.backup("--snapshot"), 0);
+  assertExit(await fixture.backup("--snapshot"), 0);
   await flipBit(join(directory, name), 1);
-  assertExit(await fx.restore(firstTs, "--to-prefix", "b/"), 0, /^1 entries/);
-  assertExit(await fx.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
-  assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
+  assertExit(await fixture.restore(firstTs, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertExit(await fixture.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
+  assertExit(await fixture.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
   assertExit(await tikv("backup", "verify", directory), 1, /restorable: .*, and /);
 });
 
@@ -122,12 +126,12 @@ test("a damaged or missing manifest is rebuilt from the files", async () => {
   const path = join(directory, "manifest.json");
   const listing = await tikvOk("backup", "list", directory, "--json");
   for (
-    const [damage, code] of [[() => flipBit(path, 0.5), 1], [() => writeFile(path, "null"), 1], [
+    const [corrupt, code] of [[() => flipBit(path, 0.5), 1], [() => writeFile(path, "null"), 1], [
       () => rm(path),
       0,
     ]] as const
   ) {
-    await damage();
+    await corrupt();
     assert.deepEqual(JSON.parse(await tikvOk("backup", "list", directory, "--json")), JSON.parse(listing));
     assertExit(await tikv("backup", "verify", directory), code, /manifest.json.*backup rebuild/);
     await tikvOk("backup", "rebuild", directory);
@@ -147,12 +151,12 @@ test("format 1 files stay restorable after the upgraded manifest is lost", async
 });
 
 test("a copy that mixes files from different runs is a valid older backup", async () => {
-  await using fx = await startBackupFixture();
-  const { directory } = fx;
+  await using fixture = await startBackupFixture();
+  const { directory } = fixture;
   const copies: string[] = [];
   for (const [index, args] of [[], [], ["--snapshot"]].entries()) {
-    await fx.write({ [`a/${index}`]: "1" });
-    assertExit(await fx.backup(...args), 0);
+    await fixture.write({ [`a/${index}`]: "1" });
+    assertExit(await fixture.backup(...args), 0);
     await cp(directory, copies[index] = `${directory}.${index}`, { recursive: true });
   }
   const copy = `${directory}.copy`;
@@ -165,7 +169,7 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
         await cp(join(tail, TAIL_FILE), join(copy, TAIL_FILE));
         await tikvOk("backup", "verify", copy);
         const out = await tikvOk(
-          ...fx.at,
+          ...fixture.connectArgs,
           "restore",
           copy,
           "--until",
@@ -181,83 +185,92 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
 });
 
 test("backup runs without new changes add no files and never modify sealed files", async () => {
-  await using fx = await startBackupFixture();
+  await using fixture = await startBackupFixture();
   const contents = async (): Promise<unknown> => {
-    const names = (await readdir(fx.directory)).filter((name) =>
+    const names = (await readdir(fixture.directory)).filter((name) =>
       name !== TAIL_FILE && name !== "manifest.json"
     )
       .sort();
-    return await Promise.all(names.map(async (name) => [name, await readFile(join(fx.directory, name))]));
+    return await Promise.all(
+      names.map(async (name) => [name, await readFile(join(fixture.directory, name))]),
+    );
   };
-  assertExit(await fx.backup(), 0);
-  await fx.write({ "a/1": "compressible ".repeat(10_000) });
-  assertExit(await fx.backup(), 0);
+  assertExit(await fixture.backup(), 0);
+  await fixture.write({ "a/1": "compressible ".repeat(10_000) });
+  assertExit(await fixture.backup(), 0);
   const before = await contents();
-  assertExit(await fx.backup(), 0);
-  const ts = await fx.client.pd.timestamp();
-  assertExit(await fx.backup(), 0);
+  assertExit(await fixture.backup(), 0);
+  const ts = await fixture.client.pd.timestamp();
+  assertExit(await fixture.backup(), 0);
   assert.deepEqual(await contents(), before);
-  assertExit(await fx.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
-  assert.ok(filesOf(await readManifest(fx.directory)).every(({ bytes }) => bytes < 2_000));
+  assertExit(await fixture.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
+  assert.ok(filesOf(await readManifest(fixture.directory)).every(({ bytes }) => bytes < 2_000));
 });
 
 test("retention keeps the last intact snapshot, and frees space on a full disk", async () => {
-  await using fx = await startBackupFixture();
-  const { directory } = fx;
+  await using fixture = await startBackupFixture();
+  const { directory } = fixture;
   for (const key of ["a/1", "a/2", "a/3"]) {
-    await fx.write({ [key]: "value" });
-    assertExit(await fx.backup("--snapshot"), 0);
+    await fixture.write({ [key]: "value" });
+    assertExit(await fixture.backup("--snapshot"), 0);
   }
   const [first, second, third] = (await readManifest(directory)).snapshots;
   await flipBit(join(directory, third?.parts[0]?.name ?? ""), 1);
-  await using fullDiskRun = await startCli([...fx.at, "backup", directory, "--once", "--retain", "0s"], {
+  await using fullDiskRun = await startCli([
+    ...fixture.connectArgs,
+    "backup",
+    directory,
+    "--once",
+    "--retain",
+    "0s",
+  ], {
     maxFileBlocks: 0,
   });
   assert.equal(await fullDiskRun.exited, 3, fullDiskRun.output);
   const names = await readdir(directory);
   assert.deepEqual([first, second].map((file) => names.includes(file?.parts[0]?.name ?? "")), [false, true]);
   assertExit(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
-  assertExit(await fx.restore("latest", "--to-prefix", "b/", "--skip-damaged"), 0, /^3 entries/);
-  assertExit(await fx.backup("--retain", "0s"), 0);
+  assertExit(await fixture.restore("latest", "--to-prefix", "b/", "--skip-damaged"), 0, /^3 entries/);
+  assertExit(await fixture.backup("--retain", "0s"), 0);
   assertExit(await tikv("backup", "verify", directory), 0);
   assert.equal((await readManifest(directory)).snapshots.length, 1);
 });
 
 test("a snapshot whose list of parts is lost or damaged does not replace its predecessor", async () => {
-  await using fx = await startBackupFixture();
-  const { directory } = fx;
+  await using fixture = await startBackupFixture();
+  const { directory } = fixture;
   for (const key of ["a/1", "a/2"]) {
-    await fx.write({ [key]: "value" });
-    assertExit(await fx.backup("--snapshot"), 0);
+    await fixture.write({ [key]: "value" });
+    assertExit(await fixture.backup("--snapshot"), 0);
   }
   const path = join(directory, (await readManifest(directory)).snapshots[1]?.name ?? "");
-  for (const damage of [() => flipBit(path, 0.5), () => rm(path)]) {
-    await damage();
+  for (const corrupt of [() => flipBit(path, 0.5), () => rm(path)]) {
+    await corrupt();
     assertExit(
       await tikv("backup", "prune", directory, "--retain", "0s"),
       0,
       /the previous snapshot is kept/,
     );
-    assertExit(await fx.backup(), 2, /Pass --snapshot/);
+    assertExit(await fixture.backup(), 2, /Pass --snapshot/);
   }
   await cp(directory, `${directory}.copy`, { recursive: true });
   assertExit(await tikv("backup", "verify", `${directory}.copy`), 0);
 });
 
 test("a running backup replaces a lost snapshot, and fails if its tail file is deleted", async () => {
-  await using fx = await startBackupFixture();
-  const { directory } = fx;
+  await using fixture = await startBackupFixture();
+  const { directory } = fixture;
   await mkdir(directory);
-  await using cli = await startCli([...fx.at, "backup", directory, "--prefix", "a/"]);
-  await untilRestorable(directory, await fx.write({ "a/1": "1" }), cli);
+  await using cli = await startCli([...fixture.connectArgs, "backup", directory, "--prefix", "a/"]);
+  await untilRestorable(directory, await fixture.write({ "a/1": "1" }), cli);
   await rm(join(directory, (await readManifest(directory)).snapshots[0]?.parts[0]?.name ?? ""));
   assertExit(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
   await until(async () => (await readManifest(directory)).snapshots.length > 1, "a new snapshot", 120_000);
-  await untilRestorable(directory, await fx.write({ "a/2": "2" }), cli);
+  await untilRestorable(directory, await fixture.write({ "a/2": "2" }), cli);
   await rm(join(directory, TAIL_FILE));
   assert.equal(await cli.exited, 3);
   assert.match(cli.output, /tail.* was deleted or modified/);
   assertExit(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);
-  assertExit(await fx.backup(), 0);
-  assertExit(await fx.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
+  assertExit(await fixture.backup(), 0);
+  assertExit(await fixture.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
 });

@@ -16,7 +16,7 @@ import { temporaryFiles } from "../../helpers/command_line.ts";
 const FOLDER = process.env["TIKV_CLUSTER_DIR"];
 const ROWS = Number(process.env["TIKV_BACKUP_ROWS"] ?? 1_000);
 const VALUE_BYTES = Number(process.env["TIKV_BACKUP_VALUE_BYTES"] ?? 40_000);
-const LIMIT_MS = 3_600_000;
+const TIMEOUT_MS = 3_600_000;
 
 /** The heap limit does not cover array buffers, so the process samples them too. */
 const SAMPLER = `
@@ -31,7 +31,7 @@ globalThis.addEventListener("unload", () => console.error("peak MB", JSON.string
 
 test(
   "backup and restore of one very large transaction use less than 256 MB of memory",
-  { timeout: LIMIT_MS },
+  { timeout: TIMEOUT_MS },
   async (t) => {
     await using file = await temporaryFiles();
     const realCluster = FOLDER === undefined ? undefined : new LocalCluster(FOLDER);
@@ -43,8 +43,8 @@ test(
     await using client = await connect(playground ?? pdAddresses, {
       apiVersion,
       dataMode: "txn",
-      timeoutMs: LIMIT_MS,
-      attemptTimeoutMs: LIMIT_MS,
+      timeoutMs: TIMEOUT_MS,
+      attemptTimeoutMs: TIMEOUT_MS,
     });
     await writeFile(file("sampler.js"), SAMPLER);
     const start = (...args: string[]): Promise<CliProcess> =>
@@ -54,7 +54,7 @@ test(
         "--api-version",
         apiVersion,
         "--timeout-ms",
-        String(LIMIT_MS),
+        String(TIMEOUT_MS),
         ...args,
       ], {
         flags: ["--v8-flags=--max-old-space-size=128", `--preload=${file("sampler.js")}`],
@@ -75,7 +75,7 @@ test(
       for (let index = 0; index < ROWS; index++) txn.put(`a/${index}`, value);
     }, { maxTotalBytes: Infinity, maxKeys: Infinity });
     const ts = await client.pd.timestamp();
-    await untilRestorable(directory, ts, runningBackup, LIMIT_MS);
+    await untilRestorable(directory, ts, runningBackup, TIMEOUT_MS);
     await runningBackup.kill("SIGTERM");
     await finish("log", runningBackup, 143);
 

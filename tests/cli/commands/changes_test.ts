@@ -90,9 +90,9 @@ test("tikv copy syncs another cluster, follows changes and resumes after an inte
   await put(client, { "a/1": "2" });
   await until(async () => (await contentOf(targetClient)).includes("a/1=2"), "one more", 30_000);
   interrupt();
-  const stopped = await runningCopy;
-  assert.equal(stopped.code, 130, stopped.err);
-  assert.match(stopped.err, /rerun the command to resume/);
+  const stoppedResult = await runningCopy;
+  assert.equal(stoppedResult.code, 130, stoppedResult.err);
+  assert.match(stoppedResult.err, /rerun the command to resume/);
   assert.match(await readFile(state, "utf8"), /"cursor":"1-/);
 
   // Even if interrupted before its first event, the copy holds a GC barrier at its cursor.
@@ -147,22 +147,22 @@ test("tikv copy rejects its source as the target, and the state file of another 
     apiVersion: 2,
     keyspaces: ["one", "two", "three"],
   });
-  await using one = await connect(cluster, { dataMode: "txn", keyspace: "one" });
-  await using two = await connect(cluster, { dataMode: "txn", keyspace: "two" });
+  await using firstClient = await connect(cluster, { dataMode: "txn", keyspace: "one" });
+  await using secondClient = await connect(cluster, { dataMode: "txn", keyspace: "two" });
   await using file = await temporaryFiles();
-  await put(one, { "a/1": "1", "a/2": "1" });
+  await put(firstClient, { "a/1": "1", "a/2": "1" });
   const pd = cluster.pdAddresses.join();
   const copy = ["--pd", pd, "--keyspace", "one", "copy", "--prefix", "a/", "--once", "--replace", "--to"];
   for (const to of [`http://${pd}`, `tikv://${pd}?keyspaceName=one`]) {
-    const itself = await tikv(...copy, to);
-    assert.equal(itself.code, 2, itself.out);
-    assert.match(itself.err, /nothing is copied/);
-    assert.deepEqual(await contentOf(one), ["a/1=1", "a/2=1"]);
+    const selfCopyResult = await tikv(...copy, to);
+    assert.equal(selfCopyResult.code, 2, selfCopyResult.out);
+    assert.match(selfCopyResult.err, /nothing is copied/);
+    assert.deepEqual(await contentOf(firstClient), ["a/1=1", "a/2=1"]);
   }
   const state = ["--state", file("state.json")];
   const copyResult = await tikv(...copy, `tikv://${pd}?keyspaceName=two`, ...state);
   assert.equal(copyResult.code, 0, copyResult.err);
-  assert.deepEqual(await contentOf(two), ["a/1=1", "a/2=1"]);
+  assert.deepEqual(await contentOf(secondClient), ["a/1=1", "a/2=1"]);
   const other = await tikv(...copy, `tikv://${pd}?keyspaceName=three`, ...state);
   assert.equal(other.code, 2, other.out);
   assert.match(other.err, /belongs to a copy of/);

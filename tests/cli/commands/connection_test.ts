@@ -32,17 +32,17 @@ async function startTlsFixture(): Promise<
     issue(options?: { readonly isExpired: boolean }): Promise<Identity>;
   } & AsyncDisposable
 > {
-  const authority = createAuthority();
-  const tls = { ca: authority.cert, ...authority.issue({ ips: ["127.0.0.1"] }) };
+  const ca = createAuthority();
+  const tls = { ca: ca.cert, ...ca.issue({ ips: ["127.0.0.1"] }) };
   const cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: { tls } });
   const file = await temporaryFiles();
   const address = `https://${cluster.pdAddresses[0]?.replace(/.*\/\//, "")}`;
   const issue = async (options?: { readonly isExpired: boolean }): Promise<Identity> => {
-    const identity = authority.issue(options);
+    const identity = ca.issue(options);
     for (const [name, pem] of Object.entries(identity)) await writeFile(file(name), pem);
     return identity;
   };
-  await writeFile(file("ca"), authority.cert);
+  await writeFile(file("ca"), ca.cert);
   await issue();
   const flags = ["--pd", address, ...["ca", "cert", "key"].flatMap((name) => [`--tls-${name}`, file(name)])];
   const close = async (): Promise<void> => {

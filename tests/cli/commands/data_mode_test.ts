@@ -72,9 +72,9 @@ test("rejects a raw value that a store would parse as a lock or write record, ev
     assert.match(err, /can crash.*--allow-mixed/);
   }
   assert.deepEqual(await fixture.client.raw.columnFamily("write").scanKeys({}).toArray(), []);
-  await tikvOk(...fixture.at, "put", "settings/font", "serif", "--cf", "write");
-  await tikvOk(...fixture.at, "put", "settings/theme", "Live value");
-  await tikvOk(...fixture.at, "put", "settings/theme", "Light", "--cf", "write", "--allow-mixed");
+  await tikvOk(...fixture.connectArgs, "put", "settings/font", "serif", "--cf", "write");
+  await tikvOk(...fixture.connectArgs, "put", "settings/theme", "Live value");
+  await tikvOk(...fixture.connectArgs, "put", "settings/theme", "Light", "--cf", "write", "--allow-mixed");
 });
 
 test("writes that cannot crash a store succeed with a warning if the cluster has data of the other mode", async () => {
@@ -83,19 +83,19 @@ test("writes that cannot crash a store succeed with a warning if the cluster has
   await using source = await clusterWith({ txn: "a/1" });
   await using file = await temporaryFiles();
   await writeFile(file("a.csv"), "key,value\nlong-key/1,1\n");
-  await tikvOk(...source.at, "txn", "export", file("a.tikv"));
+  await tikvOk(...source.connectArgs, "txn", "export", file("a.tikv"));
   for (
     const command of [
-      [...txn.at, "put", "long-key/1", "1"],
-      [...txn.at, "cas", "long-key/2", "1", "--absent"],
-      [...txn.at, "load", file("a.csv")],
-      [...txn.at, "delete", "k"],
-      [...raw.at, "put", "--txn", "k", "1"],
-      [...raw.at, "load", "--txn", file("a.csv")],
-      [...raw.at, "delete", "--txn", "k"],
-      [...raw.at, "delete", "--txn", "--prefix", "l", "--yes"],
-      [...raw.at, "txn", "import", file("a.tikv")],
-      [...raw.at, "split", "--txn", "m"],
+      [...txn.connectArgs, "put", "long-key/1", "1"],
+      [...txn.connectArgs, "cas", "long-key/2", "1", "--absent"],
+      [...txn.connectArgs, "load", file("a.csv")],
+      [...txn.connectArgs, "delete", "k"],
+      [...raw.connectArgs, "put", "--txn", "k", "1"],
+      [...raw.connectArgs, "load", "--txn", file("a.csv")],
+      [...raw.connectArgs, "delete", "--txn", "k"],
+      [...raw.connectArgs, "delete", "--txn", "--prefix", "l", "--yes"],
+      [...raw.connectArgs, "txn", "import", file("a.tikv")],
+      [...raw.connectArgs, "split", "--txn", "m"],
     ]
   ) {
     const { code, err } = await tikv(...command);
@@ -137,7 +137,7 @@ test("detects a raw key after thousands of long transactional values", async () 
     Uint8Array.of(...encodeBytes(new TextEncoder().encode(`a/${at}`)), ...new Uint8Array(8)),
     "v",
   ]));
-  const changes = [...fixture.at, "changes", "--prefix", "a/", "--since", "1m", "--limit", "1"];
+  const changes = [...fixture.connectArgs, "changes", "--prefix", "a/", "--since", "1m", "--limit", "1"];
   await tikvOk(...changes);
   await fixture.client.raw.put("b", "1");
   assert.match((await tikv(...changes)).err, /such as the key "b"/);
@@ -146,7 +146,7 @@ test("detects a raw key after thousands of long transactional values", async () 
 test("rejects a short raw key while a backup of an empty cluster holds its GC barrier", async () => {
   await using fixture = await clusterWith({});
   await using file = await temporaryFiles();
-  await tikvOk(...fixture.at, "backup", file("b"), "--prefix", "user/", "--once");
+  await tikvOk(...fixture.connectArgs, "backup", file("b"), "--prefix", "user/", "--once");
   const { code, err } = await fixture.run("put", "user/2", "bob");
   assert.equal(code, 2);
   assert.match(err, /followed by a change feed/);
@@ -156,7 +156,12 @@ test("writes print no warning on API V2, or if the cluster has only raw or only 
   await using raw = await clusterWith({ raw: "a" });
   await using txn = await clusterWith({ txn: "a" });
   await using mixedFixture = await clusterWith({ raw: "a", txn: "a" }, 2);
-  for (const at of [raw.at, [...txn.at, "--txn"], mixedFixture.at, [...mixedFixture.at, "--txn"]]) {
+  for (
+    const at of [raw.connectArgs, [...txn.connectArgs, "--txn"], mixedFixture.connectArgs, [
+      ...mixedFixture.connectArgs,
+      "--txn",
+    ]]
+  ) {
     assert.deepEqual(await tikv(...at, "put", "b", "1"), { code: 0, out: "", err: "" });
     assert.doesNotMatch((await tikv(...at, "doctor")).out, /mixed/);
   }

@@ -78,12 +78,15 @@ test("tikv txn export and import round-trip every byte in each format, and CSV c
   await source.put(EDGE_CASES.map((bytes) => [bytes, bytes]));
   const expected = await source.checksum();
   for (const name of ["all.jsonl", "all.csv", "all.tikv"]) {
-    const exported = await source.txn("export", file(name));
-    assert.deepEqual([exported.code, exported.err], [0, ""]);
-    assert.match(exported.out, new RegExp(`^${EDGE_CASES.length} entries .* checksum ${expected.checksum}$`));
+    const exportResult = await source.txn("export", file(name));
+    assert.deepEqual([exportResult.code, exportResult.err], [0, ""]);
+    assert.match(
+      exportResult.out,
+      new RegExp(`^${EDGE_CASES.length} entries .* checksum ${expected.checksum}$`),
+    );
     await using target = await Fixture.open();
-    const imported = await target.txn("import", file(name));
-    assert.deepEqual([imported.code, imported.err], [0, ""], name);
+    const importResult = await target.txn("import", file(name));
+    assert.deepEqual([importResult.code, importResult.err], [0, ""], name);
     assert.deepEqual(await target.checksum(), expected, name);
   }
   const [head, ...cells] = (await readFile(file("all.csv"), "utf8")).trimEnd().split("\n");
@@ -98,12 +101,12 @@ test("an interrupted export resumes at its snapshot despite later writes and GC"
   const expected = await source.checksum();
   for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
     const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-    const stopped = await source.txn("export", file(name), "--timeout-ms", "500");
+    const stoppedResult = await source.txn("export", file(name), "--timeout-ms", "500");
     rule.remove();
-    assert.equal(stopped.code, 3);
+    assert.equal(stoppedResult.code, 3);
     const [, savedCount = ""] =
-      /failed: (\d+) entries are in .* --resume within the next hour/.exec(stopped.err) ?? [];
-    assert.ok(Number(savedCount) > 0 && Number(savedCount) < 3_000, stopped.err);
+      /failed: (\d+) entries are in .* --resume within the next hour/.exec(stoppedResult.err) ?? [];
+    assert.ok(Number(savedCount) > 0 && Number(savedCount) < 3_000, stoppedResult.err);
     assert.match((await source.txn("import", file(name))).err, /is incomplete.*nothing is written/);
     assert.match((await source.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
     // A torn write after the last checkpoint.
@@ -112,9 +115,9 @@ test("an interrupted export resumes at its snapshot despite later writes and GC"
     await source.put(rows(3_000, "new"));
     const { blocker } = await source.client.gc(await source.client.pd.timestamp(), { waitMs: 0 });
     assert.match(blocker ?? "", /tikv-export-/);
-    const resumed = await source.txn("export", file(name), "--resume", "--json");
-    assert.equal(resumed.code, 0, resumed.err);
-    const { entries, checksum } = JSON.parse(resumed.out);
+    const resumeResult = await source.txn("export", file(name), "--resume", "--json");
+    assert.equal(resumeResult.code, 0, resumeResult.err);
+    const { entries, checksum } = JSON.parse(resumeResult.out);
     assert.deepEqual([entries, checksum], [3_000, String(expected.checksum)]);
     assert.deepEqual((await source.client.pd.safePoints.state()).barriers, []);
     assert.match((await source.txn("export", file(name), "--resume")).out, /^3000 entries/);
@@ -176,10 +179,10 @@ test("export and import lose no data across splits, merges, leader transfers and
   const splitKeys = Array.from({ length: 20 }, (_, index) => `row/0${String(index).padStart(2, "0")}000`);
   for (const { cluster } of [source, target]) for (const key of splitKeys) await cluster.split(key);
   const expected = await source.checksum();
-  const exported = await withFaults(source, "KvScan", () => source.txn("export", file("a.tikv")));
-  assert.deepEqual([exported.code, exported.err], [0, ""]);
-  const imported = await withFaults(target, "KvPrewrite", () => target.txn("import", file("a.tikv")));
-  assert.deepEqual([imported.code, imported.err], [0, ""]);
+  const exportResult = await withFaults(source, "KvScan", () => source.txn("export", file("a.tikv")));
+  assert.deepEqual([exportResult.code, exportResult.err], [0, ""]);
+  const importResult = await withFaults(target, "KvPrewrite", () => target.txn("import", file("a.tikv")));
+  assert.deepEqual([importResult.code, importResult.err], [0, ""]);
   assert.deepEqual(await target.checksum(), expected);
 });
 
@@ -221,8 +224,8 @@ test("import rejects a corrupt file or a non-empty target before writing", async
   const secondImport = await target.txn("import", file("a.csv"));
   assert.equal(secondImport.code, 2);
   assert.match(secondImport.err, /^tikv: Nothing is written: there is data .* row\/000000; pass --replace/);
-  const replaced = await target.txn("import", file("a.csv"), "--replace");
-  assert.deepEqual([replaced.code, replaced.err], [0, ""]);
+  const replaceResult = await target.txn("import", file("a.csv"), "--replace");
+  assert.deepEqual([replaceResult.code, replaceResult.err], [0, ""]);
   assert.equal((await target.checksum()).keys, 51);
 });
 
@@ -254,9 +257,9 @@ test("Ctrl-C stops an export and an import at a resumable position", async () =>
   assert.equal((await source.txn("export", file("a.tikv"), "--resume")).code, 0);
 
   const prewriteDelay = target.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(20));
-  const stopped = await interrupt(target, "KvPrewrite", target.txn("import", file("a.tikv")));
+  const stoppedResult = await interrupt(target, "KvPrewrite", target.txn("import", file("a.tikv")));
   prewriteDelay.remove();
-  const [, skip = ""] = /^tikv: stopped: .* --skip-rows (\d+)$/.exec(stopped) ?? [];
+  const [, skip = ""] = /^tikv: stopped: .* --skip-rows (\d+)$/.exec(stoppedResult) ?? [];
   // The message reports the exact number of rows written.
   assert.equal((await target.checksum()).keys, Number(skip));
   assert.equal((await target.txn("import", file("a.tikv"), "--skip-rows", skip)).code, 0);
@@ -305,12 +308,12 @@ test("a failed import prints the --skip-rows value to resume with", async () => 
   assert.match((await target.txn("import", file("a.tikv"))).err, /resume with --replace/);
   firstRowRule.remove();
   const rule = target.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, fatalFault);
-  const stopped = await target.txn("import", file("a.tikv"), "--replace");
+  const stoppedResult = await target.txn("import", file("a.tikv"), "--replace");
   rule.remove();
-  const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stopped.err) ?? [];
-  assert.ok(stopped.code >= 3 && Number(skip) > 0, stopped.err);
-  const resumed = await target.txn("import", file("a.tikv"), "--skip-rows", skip);
-  assert.equal(resumed.code, 0, resumed.err);
+  const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stoppedResult.err) ?? [];
+  assert.ok(stoppedResult.code >= 3 && Number(skip) > 0, stoppedResult.err);
+  const resumeResult = await target.txn("import", file("a.tikv"), "--skip-rows", skip);
+  assert.equal(resumeResult.code, 0, resumeResult.err);
   assert.deepEqual(await target.checksum(), expected);
   await target.put([["row/x", "1"], ["row/000000", "other"]]);
   const mismatchResult = await target.txn("import", file("a.tikv"), "--skip-rows", "19999");
@@ -325,8 +328,8 @@ test("import verifies by scanning if the stores lack the checksum coprocessor", 
   await source.put(rows(300));
   await source.txn("export", file("a.jsonl"));
   const rule = target.cluster.faults.add({ method: "Coprocessor" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
-  const imported = await target.txn("import", file("a.jsonl"));
-  assert.deepEqual([imported.code, imported.err], [0, ""]);
+  const importResult = await target.txn("import", file("a.jsonl"));
+  assert.deepEqual([importResult.code, importResult.err], [0, ""]);
   rule.remove();
   assert.deepEqual(await target.checksum(), await source.checksum());
 });

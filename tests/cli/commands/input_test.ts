@@ -11,7 +11,7 @@ import { type CliResult, temporaryFiles, tikv, tikvOk } from "../../helpers/comm
 async function dryRun(content: string, options: string): Promise<CliResult> {
   await using file = await temporaryFiles();
   await writeFile(file("rows"), content);
-  return await tikv("load", file("rows"), "--dry-run", ...options.split(" ").filter((word) => word !== ""));
+  return await tikv("load", file("rows"), "--dry-run", ...options.split(" ").filter((arg) => arg !== ""));
 }
 
 const OLD_DUMP = String.raw`{"key":"caf\\xc3\\xa9","value":"th\\xc3\\xa9"}`;
@@ -117,10 +117,10 @@ const ACCEPTED: Readonly<
   ],
 };
 
-for (const [name, [content, options, entry, note = /^$/]] of Object.entries(ACCEPTED)) {
+for (const [name, [content, options, entry, expectedStderr = /^$/]] of Object.entries(ACCEPTED)) {
   test(`load accepts ${name}`, async () => {
     const { out, err } = await dryRun(content, options);
-    assert.match(err, note);
+    assert.match(err, expectedStderr);
     assert.deepEqual(out.split("\n").slice(2, -1).map((line) => line.split(/ {2,}/)), [entry]);
   });
 }

@@ -38,8 +38,8 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
   // Listing and explaining do not resolve locks.
   assert.equal((await run("locks", "--json")).out.split("\n").length, 2);
 
-  const resolved = await run("locks", "resolve");
-  assert.deepEqual([resolved.code, resolved.out], [
+  const resolveResult = await run("locks", "resolve");
+  assert.deepEqual([resolveResult.code, resolveResult.out], [
     1,
     "1 locks resolved, 1 left: their transactions are still running",
   ]);
@@ -50,8 +50,8 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
 });
 
 test("tikv locks rejects missing or extra arguments, such as a key that could be mistaken for a prefix", async () => {
-  for (const words of [["user/"], ["explain"], ["resolve", "a"], ["explain", "a", "--prefix", "a"]]) {
-    const { code, err } = await tikv("--pd", "127.0.0.1:1", "locks", ...words);
+  for (const args of [["user/"], ["explain"], ["resolve", "a"], ["explain", "a", "--prefix", "a"]]) {
+    const { code, err } = await tikv("--pd", "127.0.0.1:1", "locks", ...args);
     assert.equal(code, 2, err);
     assert.match(err, /locks (?:takes|explain|resolve)/);
   }

@@ -14,7 +14,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { temporaryFiles, tikvOk } from "../../helpers/command_line.ts";
 
-const SLOW = { timeout: 300_000 };
+const LONG_TIMEOUT = { timeout: 300_000 };
 const UNITS = [...'=+-@,;| "\\\r\n\t\0é東\u009b\ufeff\u2028{1', "\\x41", "\\x0a", "key", "value", "sep="];
 const BYTES = fc.oneof(
   fc.uint8Array({ maxLength: 6 }),
@@ -47,7 +47,7 @@ function dumpFormat1(entries: readonly Entry[]): string {
   ).join("");
 }
 
-test("load restores every raw dump, with its TTLs", SLOW, async () => {
+test("load restores every raw dump, with its TTLs", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ apiVersion: 2, stores: 1, ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
@@ -77,7 +77,7 @@ test("load restores every raw dump, with its TTLs", SLOW, async () => {
   );
 });
 
-test("import and load restore every export and transactional dump", SLOW, async () => {
+test("import and load restore every export and transactional dump", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   await fc.assert(
     fc.asyncProperty(ENTRIES, async (entries) => {
@@ -105,7 +105,7 @@ test("import and load restore every export and transactional dump", SLOW, async 
   );
 });
 
-test("a large binary value round-trips through a CSV export and import", SLOW, async () => {
+test("a large binary value round-trips through a CSV export and import", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ dataMode: "txn", stores: 1, ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });

@@ -69,8 +69,8 @@ test("tikv split rejects incomplete or conflicting arguments", async () => {
       "1",
     ],
   ];
-  for (const words of invalidArgs) {
-    const { code, err } = await tikv("--pd", "127.0.0.1:1", "split", ...words);
+  for (const args of invalidArgs) {
+    const { code, err } = await tikv("--pd", "127.0.0.1:1", "split", ...args);
     assert.equal(code, 2, err);
   }
 });

@@ -13,7 +13,7 @@ async function load(content: string, options = ""): Promise<{ code: number; err:
   await using client = await connect(cluster);
   await using file = await temporaryFiles();
   await writeFile(file("rows"), content);
-  const args = options.split(" ").filter((word) => word !== "");
+  const args = options.split(" ").filter((arg) => arg !== "");
   const { code, err } = await tikv(
     "--pd",
     cluster.pdAddresses.join(),

@@ -70,9 +70,9 @@ test("tikv trace get rejects --ts without --txn, as tikv get does", async () => 
 
 test("tikv trace rejects writes and malformed reads", async () => {
   const trace = (...args: readonly string[]) => tikv("--pd", "127.0.0.1:1", "trace", ...args);
-  for (const words of [["put", "a", "b"], ["get"], ["scan", "a"], []]) {
-    const { code, err } = await trace(...words);
-    assert.equal(code, 2, words.join(" "));
+  for (const args of [["put", "a", "b"], ["get"], ["scan", "a"], []]) {
+    const { code, err } = await trace(...args);
+    assert.equal(code, 2, args.join(" "));
     assert.match(err, /^tikv: trace /);
   }
 });

@@ -14,7 +14,7 @@ import { openAdapters } from "./adapters.ts";
 import { fixture } from "./replay.ts";
 import * as samples from "./samples.ts";
 
-const { BINARY, codes, HOUR_MS, START_MS, users } = samples;
+const { BINARY, expiringCodes: codes, HOUR_MS, START_MS, users } = samples;
 Date.now = () => START_MS + Math.floor(performance.now());
 await mkdir(fixture(""));
 await using cluster = await Playground.start({
@@ -81,9 +81,9 @@ await client.ranges.run({ prefix: "file/" }, () => {}, {
 
 async function run(code: number, ...args: string[]): Promise<string> {
   const prefix = args.includes("hex") ? hex(codec.utf8.encode("file/")) : "file/";
-  const ran = await tikv("--pd", cluster.pdAddresses.join(), ...args, "--prefix", prefix);
-  assert.equal(ran.code, code, ran.err);
-  return `${ran.out}\n`;
+  const result = await tikv("--pd", cluster.pdAddresses.join(), ...args, "--prefix", prefix);
+  assert.equal(result.code, code, result.err);
+  return `${result.out}\n`;
 }
 
 /** Runs a command that fails after the first of the two regions. */
@@ -95,8 +95,11 @@ async function interrupt(...args: string[]): Promise<void> {
 }
 
 await writeFile(fixture("dump.jsonl"), await run(0, "dump", "--txn"));
-for (const as of ["hex", "escaped"]) {
-  await writeFile(fixture(`dump_${as}.jsonl`), await run(0, "dump", "--txn", "--keys", as, "--values", as));
+for (const encoding of ["hex", "escaped"]) {
+  await writeFile(
+    fixture(`dump_${encoding}.jsonl`),
+    await run(0, "dump", "--txn", "--keys", encoding, "--values", encoding),
+  );
 }
 for (const extension of samples.EXPORT_EXTENSIONS) {
   await run(0, "txn", "export", fixture(`export.${extension}`));
@@ -127,12 +130,12 @@ for await (const key of (await client.snapshot()).scanKeys({})) {
 }
 await writeFile(fixture("history.txt"), history);
 
-const unfinished = await client.ranges.flashback({ prefix: "flash/" }, {
+const interruptedFlashback = await client.ranges.flashback({ prefix: "flash/" }, {
   to: snapshot.ts,
   onProgress: ({ step }) => assert.equal(step, "close"),
 }).catch((error: unknown) => error);
-assert.ok(unfinished instanceof UnfinishedFlashbackError);
-tokens["flashback"] = unfinished.cursor;
+assert.ok(interruptedFlashback instanceof UnfinishedFlashbackError);
+tokens["flashback"] = interruptedFlashback.cursor;
 tokens["flashback to"] = String(snapshot.ts);
-tokens["flashback startTs"] = String(unfinished.startTs);
+tokens["flashback startTs"] = String(interruptedFlashback.startTs);
 await writeFile(fixture("tokens.json"), `${JSON.stringify(tokens, undefined, 2)}\n`);

@@ -10,7 +10,7 @@ import { parseHex } from "../../../src/bytes/hex.ts";
 import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { SPLIT_KEYS, START_MS } from "./samples.ts";
 
-export interface World extends AsyncDisposable {
+export interface ReplayFixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
 }
@@ -31,7 +31,7 @@ export function token(name: string, release?: Release): string {
 }
 
 /** Starts an empty cluster whose time is five minutes after the start of the recording. */
-export async function emptyWorld(options: PlaygroundOptions = {}): Promise<World> {
+export async function startEmptyFixture(options: PlaygroundOptions = {}): Promise<ReplayFixture> {
   const offsetMs = START_MS + 300_000 - Date.now();
   const clock: Clock = { ...systemClock, wallNow: () => Date.now() + offsetMs };
   const cluster = await Playground.start({ mode: "txn", clusterId: 2n, clock, ...options });
@@ -47,18 +47,18 @@ export async function emptyWorld(options: PlaygroundOptions = {}): Promise<World
 }
 
 /** Rebuilds the recorded cluster: the same ID, and every version with its original timestamps. */
-export async function replay(options: PlaygroundOptions = {}, release?: Release): Promise<World> {
-  const world = await emptyWorld({ clusterId: 1n, splitKeys: SPLIT_KEYS, ...options });
+export async function replay(options: PlaygroundOptions = {}, release?: Release): Promise<ReplayFixture> {
+  const replayFixture = await startEmptyFixture({ clusterId: 1n, splitKeys: SPLIT_KEYS, ...options });
   for (const line of readFileSync(fixture("history.txt", release), "utf8").trimEnd().split("\n")) {
     const [startTs = "", commitTs = "", keyHex = "", value = ""] = line.split(" ");
     const [key, startVersion] = [parseHex(keyHex), BigInt(startTs)];
     const mutation = value === "-"
       ? { op: kvrpcpb.Op.Del, key }
       : { op: kvrpcpb.Op.Put, key, value: parseHex(value) };
-    await world.client.plan(Kv.kvPrewrite, { startVersion, primaryLock: key, lockTtl: 3_000n })
+    await replayFixture.client.plan(Kv.kvPrewrite, { startVersion, primaryLock: key, lockTtl: 3_000n })
       .toKeys([key], () => ({ mutations: [mutation] })).run();
-    await world.client.plan(Kv.kvCommit, { startVersion, commitVersion: BigInt(commitTs) })
+    await replayFixture.client.plan(Kv.kvCommit, { startVersion, commitVersion: BigInt(commitTs) })
       .toKeys([key], () => ({ keys: [key] })).run();
   }
-  return world;
+  return replayFixture;
 }

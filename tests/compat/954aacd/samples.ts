@@ -62,7 +62,7 @@ export const users = defineCollection({
   unique: { byEmail: (user) => user.email },
 });
 
-export const codes = defineExpiring({ prefix: "code/", key: codec.utf8, value: codec.utf8 });
+export const expiringCodes = defineExpiring({ prefix: "code/", key: codec.utf8, value: codec.utf8 });
 
 /** Every type of key part, in key order. */
 export const KV_ENTRIES: readonly (readonly [KvKey, unknown])[] = [

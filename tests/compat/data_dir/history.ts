@@ -23,20 +23,20 @@ export interface Tokens {
 
 const START_MS = 1_800_000_000_000;
 const TEXT = { key: codec.utf8, value: codec.utf8 };
-const LONG = "x".repeat(300);
-const FOREVER = 2n ** 64n - 1n;
+const LONG_VALUE = "x".repeat(300);
+const MAX_U64 = 2n ** 64n - 1n;
 
 /** Writes the history to a new directory. */
 export function writeHistory(dataDir: string): Promise<Tokens> {
   const options: PlaygroundOptions = { dataDir, apiVersion: 2, stores: 3, mode: "txn" };
-  return withWorld(START_MS, options, async (cluster, client, rawClient) => {
+  return withCluster(START_MS, options, async (cluster, client, rawClient) => {
     const { pd, ranges } = client;
     const { raw } = rawClient;
     const put = (entries: Record<string, string>): Promise<void> =>
       client.transaction((txn) => Object.entries(entries).forEach(([key, value]) => txn.put(key, value)));
 
-    await put({ "data/short": "collected", "data/long": `old${LONG}`, "data/deleted": "1" });
-    await put({ "data/short": "1", "data/long": LONG, "range/a": LONG, "destroyed/a": "1" });
+    await put({ "data/short": "collected", "data/long": `old${LONG_VALUE}`, "data/deleted": "1" });
+    await put({ "data/short": "1", "data/long": LONG_VALUE, "range/a": LONG_VALUE, "destroyed/a": "1" });
     await client.transaction((txn) => txn.delete("data/deleted"));
     const { safePoint } = await client.gc(await pd.timestamp(), { waitMs: 0 });
     await pd.gc.setBarrier({ name: "export", ts: safePoint, ttlMs: 3_600_000 });
@@ -55,7 +55,7 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
     await raw.put("hour", "1", { ttlSeconds: 3_600 });
     await raw.put("second", "1", { ttlSeconds: 1 });
     await raw.deletePrefix("prefix/");
-    await rawClient.plan(Kv.rawPut, { value: utf8Encode("1"), ttl: FOREVER })
+    await rawClient.plan(Kv.rawPut, { value: utf8Encode("1"), ttl: MAX_U64 })
       .toKeys(["forever"], () => ({ key: utf8Encode("forever") })).run();
 
     for (const key of ["flash/", "flash0", "closed/", "closed0", "merged"]) await cluster.split(key);
@@ -63,12 +63,12 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
     await cluster.moveLeader("flash/");
     await cluster.cutBuckets("data/", ["data/m"]);
     await put({ "flash/a": "good", "closed/a": "good" });
-    const good = await pd.timestamp();
+    const restoreTs = await pd.timestamp();
     await put({ "flash/a": "bad", "closed/a": "bad" });
-    const { beforeTs } = await ranges.flashback({ prefix: "flash/" }, { to: good });
+    const { beforeTs } = await ranges.flashback({ prefix: "flash/" }, { to: restoreTs });
 
     await put({ "feed/1": "1" });
-    const feedCursor = (await firstChanges(client.changes({ prefix: "feed/" }, { since: good }))).cursor;
+    const feedCursor = (await firstChanges(client.changes({ prefix: "feed/" }, { since: restoreTs }))).cursor;
     const rawFeed = rawClient.changes({ prefix: "deleted" }, { since: beforeRaw, mode: "raw" });
     const rawFeedCursor = (await firstChanges(rawFeed)).cursor;
     await put({ "feed/2": "2" });
@@ -78,7 +78,7 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
     await pd.storage.put("/app/a", "2");
     await pd.config.store("/app/config", [{ name: "a", value: utf8Encode("1") }]);
     await pd.resourceGroups.add("batch", { unitsPerSecond: 500 });
-    await pd.setExternalTimestamp(good);
+    await pd.setExternalTimestamp(restoreTs);
     cluster.createKeyspace("shop", { id: 7, config: { owner: "sales" } });
     await pd.keyspaces.setState(cluster.createKeyspace("old").id, "disabled");
     cluster.labelStore(2n, { zone: "b" });
@@ -86,7 +86,7 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
     await cluster.addStore({ isEmpty: true, labels: { zone: "d" } });
 
     const rule = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.dropRequest());
-    const flashbackCursor = await ranges.flashback({ prefix: "closed/" }, { to: good, timeoutMs: 2_000 })
+    const flashbackCursor = await ranges.flashback({ prefix: "closed/" }, { to: restoreTs, timeoutMs: 2_000 })
       .then(() => assert.fail("The flashback finished"), (error) => error.cursor as string);
     rule.remove();
     await leaveLocks(client);
@@ -95,7 +95,7 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
       regions: regionsOf(cluster),
       safePoint: String(safePoint),
       beforeFlashback: String(beforeTs),
-      flashbackCursor: `${good} ${flashbackCursor}`,
+      flashbackCursor: `${restoreTs} ${flashbackCursor}`,
       feedCursor,
       rawFeedCursor,
       storageRevision: String(revision),
@@ -106,7 +106,7 @@ export function writeHistory(dataDir: string): Promise<Tokens> {
 
 /** Opens the directory half an hour after the history began, and checks all of it. Modifies the directory. */
 export function checkHistory(dataDir: string, tokens: Tokens): Promise<void> {
-  return withWorld(START_MS + 1_800_000, { dataDir }, async (cluster, client, rawClient) => {
+  return withCluster(START_MS + 1_800_000, { dataDir }, async (cluster, client, rawClient) => {
     const { pd, ranges } = client;
     const read = async (prefix: string, ts?: string): Promise<string[]> => {
       const snapshot = await client.snapshot(ts === undefined ? {} : { ts: BigInt(ts) as Timestamp });
@@ -118,8 +118,8 @@ export function checkHistory(dataDir: string, tokens: Tokens): Promise<void> {
       cluster.stores().map(({ nodeState, labels }) => `${nodeState} ${labels.get("zone")}`),
       ["serving undefined", "serving b", "serving undefined", "removed undefined", "serving d"],
     );
-    const pieces = await ranges.run({ prefix: "data/" }, () => {}, { byBuckets: true });
-    assert.equal(pieces.tasks, 2);
+    const bucketReport = await ranges.run({ prefix: "data/" }, () => {}, { byBuckets: true });
+    assert.equal(bucketReport.tasks, 2);
 
     const locks = await Array.fromAsync(client.locks.scan({ prefix: "lock/" }), ({ key }) => text(key));
     assert.deepEqual(locks, [
@@ -129,8 +129,8 @@ export function checkHistory(dataDir: string, tokens: Tokens): Promise<void> {
       "lock/secondary",
       "lock/shared",
     ]);
-    assert.deepEqual(await read("lock/"), ["async=1", "primary=1", `secondary=${LONG}`]);
-    assert.deepEqual(await read("data/"), [`long=${LONG}`, "short=1"]);
+    assert.deepEqual(await read("lock/"), ["async=1", "primary=1", `secondary=${LONG_VALUE}`]);
+    assert.deepEqual(await read("data/"), [`long=${LONG_VALUE}`, "short=1"]);
     assert.deepEqual([await read("range/"), await read("destroyed/")], [[], []]);
     assert.deepEqual([await read("flash/"), await read("flash/", tokens.beforeFlashback)], [["a=good"], [
       "a=bad",
@@ -196,9 +196,9 @@ async function leaveLocks(client: Client): Promise<void> {
       .toKeys(keys, () => ({ mutations })).run();
     return startVersion;
   };
-  await prewrite({ "lock/abandoned": LONG });
+  await prewrite({ "lock/abandoned": LONG_VALUE });
   await prewrite({ "lock/async": "1" }, true);
-  const startVersion = await prewrite({ "lock/primary": "1", "lock/secondary": LONG });
+  const startVersion = await prewrite({ "lock/primary": "1", "lock/secondary": LONG_VALUE });
   await client.plan(Kv.kvCommit, { startVersion, commitVersion: await client.pd.timestamp() })
     .toKeys(["lock/primary"], (keys) => ({ keys: [...keys] })).run();
   const ts = await client.pd.timestamp();
@@ -219,7 +219,7 @@ async function leaveLocks(client: Client): Promise<void> {
   }
 }
 
-async function withWorld<T>(
+async function withCluster<T>(
   startMs: number,
   options: PlaygroundOptions,
   body: (cluster: Playground, client: Client, rawClient: Client) => Promise<T>,

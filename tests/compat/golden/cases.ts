@@ -23,7 +23,7 @@ export interface Case {
   decode(stored: Uint8Array): readonly [seen: unknown, expected: unknown];
 }
 
-function of<T>(name: string, codec: Codec<T>, values: readonly T[]): Case[] {
+function casesOf<T>(name: string, codec: Codec<T>, values: readonly T[]): Case[] {
   return values.map((value, i) => ({
     name: `${name} ${i}`,
     encode: () => codec.encode(value),
@@ -69,7 +69,7 @@ const KEYS = ["", "a", "12345678", "\xff\xff\xff\xff\xff\xff\xff\xff\xff"].map((
   Uint8Array.from(text, (character) => character.charCodeAt(0))
 );
 
-function ofKeys(name: string, keys: ApiKeyCodec): Case[] {
+function keyCasesOf(name: string, keys: ApiKeyCodec): Case[] {
   const ranges = KEYS.slice(1).map((start) => ({ start, end: new Uint8Array(0) }));
   return [
     ...KEYS.slice(1).map((key, i): Case => ({
@@ -91,18 +91,18 @@ function ofKeys(name: string, keys: ApiKeyCodec): Case[] {
 }
 
 export const CASES: readonly Case[] = [
-  ...of("bytes", bytes, [new Uint8Array(0), EVERY_BYTE]),
-  ...of("utf8", utf8, TEXTS),
-  ...of("uint64", uint64, [...BIGINTS, 2n ** 64n - 1n]),
-  ...of("int64", int64, [...BIGINTS, ...BIGINTS.map((value) => -value), -(2n ** 63n)]),
-  ...of("float64", float64, NUMBERS),
-  ...of("boolean", boolean, [false, true]),
-  ...of("json", json<unknown>(), JSONS),
-  ...of("tuple", tuple<readonly TupleItem[]>(), TUPLES),
-  ...ofKeys("v1 raw", v1Codec("raw")),
-  ...ofKeys("v1 txn", v1Codec("txn")),
-  ...ofKeys("v1ttl", v1TtlCodec()),
-  ...ofKeys("v2 raw 0", v2Codec("raw", 0)),
-  ...ofKeys("v2 txn 4660", v2Codec("txn", 0x1234)),
-  ...ofKeys("v2 txn last", v2Codec("txn", 0xfffffe)),
+  ...casesOf("bytes", bytes, [new Uint8Array(0), EVERY_BYTE]),
+  ...casesOf("utf8", utf8, TEXTS),
+  ...casesOf("uint64", uint64, [...BIGINTS, 2n ** 64n - 1n]),
+  ...casesOf("int64", int64, [...BIGINTS, ...BIGINTS.map((value) => -value), -(2n ** 63n)]),
+  ...casesOf("float64", float64, NUMBERS),
+  ...casesOf("boolean", boolean, [false, true]),
+  ...casesOf("json", json<unknown>(), JSONS),
+  ...casesOf("tuple", tuple<readonly TupleItem[]>(), TUPLES),
+  ...keyCasesOf("v1 raw", v1Codec("raw")),
+  ...keyCasesOf("v1 txn", v1Codec("txn")),
+  ...keyCasesOf("v1ttl", v1TtlCodec()),
+  ...keyCasesOf("v2 raw 0", v2Codec("raw", 0)),
+  ...keyCasesOf("v2 txn 4660", v2Codec("txn", 0x1234)),
+  ...keyCasesOf("v2 txn last", v2Codec("txn", 0xfffffe)),
 ];

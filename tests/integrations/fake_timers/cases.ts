@@ -23,7 +23,7 @@ export function register(
   test: (name: string, body: () => Promise<void>, timeoutMs: number) => void,
   timers: Timers,
 ): void {
-  function faked(
+  function withFakeTimers(
     name: string,
     body: (client: Client, cluster: Playground) => Promise<void>,
     apiVersion: "v1" | "v2" = "v2",
@@ -42,7 +42,7 @@ export function register(
     }, TIMEOUT_MS);
   }
 
-  faked("calls complete before and after time advances, and leave no fake timer", async (client) => {
+  withFakeTimers("calls complete before and after time advances, and leave no fake timer", async (client) => {
     for (const count of [1n, 2n]) {
       assert.equal(await client.raw.atomic().sub("", COUNTERS).increment("n"), count);
       assert.equal(await client.transaction((txn) => txn.sub("", COUNTERS).increment("n")), count);
@@ -51,7 +51,7 @@ export function register(
     }
   });
 
-  faked("retries back off, and timeouts fire", async (client, cluster) => {
+  withFakeTimers("retries back off, and timeouts fire", async (client, cluster) => {
     cluster.faults.add({ method: "KvPrewrite", times: 2 }, fault.regionNotFound());
     const counts = [1, 2, 3].map(() => client.transaction((txn) => txn.sub("", COUNTERS).increment("n")));
     assert.equal((await Promise.all(counts)).sort().join(), "1,2,3");
@@ -59,19 +59,19 @@ export function register(
     await assert.rejects(client.raw.get("a", { timeoutMs: 20 }), { kind: "timeout" });
   });
 
-  faked("TTLs follow the fake date", async (client) => {
-    const codes = defineExpiring({ prefix: "code/", key: codec.utf8, value: codec.utf8 });
+  withFakeTimers("TTLs follow the fake date", async (client) => {
+    const expiringCodes = defineExpiring({ prefix: "code/", key: codec.utf8, value: codec.utf8 });
     await client.raw.put("a", "1", { ttlSeconds: 60 });
-    await client.transaction((txn) => codes.in(txn).put("a", "1", { ttlMs: 60_000 }));
+    await client.transaction((txn) => expiringCodes.in(txn).put("a", "1", { ttlMs: 60_000 }));
     for (const isAlive of [true, false]) {
       timers.advanceTimersByTime(40_000);
       assert.equal(await client.raw.has("a"), isAlive);
-      assert.equal(await codes.get(client, "a") === "1", isAlive);
+      assert.equal(await expiringCodes.get(client, "a") === "1", isAlive);
     }
   });
 
   for (const apiVersion of ["v1", "v2"] as const) {
-    faked(`watch() and pipelined transactions make progress (${apiVersion})`, async (client) => {
+    withFakeTimers(`watch() and pipelined transactions make progress (${apiVersion})`, async (client) => {
       for await (const { entries } of client.watch(["a"])) {
         if (entries.has("a")) break;
         await client.transaction((txn) => txn.put("a", "1"), { pipelined: { flushBytes: 1 } });
@@ -81,18 +81,18 @@ export function register(
     }, apiVersion);
   }
 
-  faked("the session store calls back", async (client) => {
+  withFakeTimers("the session store calls back", async (client) => {
     const store = new (defineSessionStore({ Store: EventEmitter }))(client, { sweepEveryMs: 0 });
     assert.equal(await promisify(store.get.bind(store))("sid"), null);
   });
 
-  faked("a ManualClock runs", async () => {
+  withFakeTimers("a ManualClock runs", async () => {
     const clock = new ManualClock(0);
     await clock.run(new Promise<void>((resolve) => clock.timer(5, resolve)));
     assert.equal(clock.now(), 5);
   });
 
-  faked("fake dates are stored as dates, also after the fake timers are removed", async (client) => {
+  withFakeTimers("fake dates are stored as dates, also after the fake timers are removed", async (client) => {
     timers.setSystemTime(1_000);
     const dates = [new Date()];
     timers.useRealTimers();
@@ -112,7 +112,7 @@ export function register(
     await kv.close();
   });
 
-  faked("calls complete over sockets", async () => {
+  withFakeTimers("calls complete over sockets", async () => {
     const cluster = await Playground.start({ ports: {} });
     const client = await connect(cluster.pdAddresses);
     assert.equal(await client.transaction((txn) => txn.sub("", COUNTERS).increment("n")), 1n);

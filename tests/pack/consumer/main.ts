@@ -24,9 +24,11 @@ await client.transaction((txn: Transaction) => {
 const texts = (await client.snapshot()).sub("", { key: codec.utf8, value: codec.utf8 });
 assert.equal(await texts.get("z"), "1");
 
-const taken: unknown = await client.transaction((txn) => txn.insert("a", "2")).catch((error) => error);
-assert.ok(TikvError.is(taken));
-assert.equal(taken.kind, "key-exists");
+const duplicateKeyError: unknown = await client.transaction((txn) => txn.insert("a", "2")).catch((error) =>
+  error
+);
+assert.ok(TikvError.is(duplicateKeyError));
+assert.equal(duplicateKeyError.kind, "key-exists");
 
 const pd = await Pd.connect(cluster.pdAddresses);
 assert.equal((await pd.stores()).length, 3);
@@ -38,5 +40,7 @@ await cluster.close();
 export type View = RawView<codec.KeyCodec<string>>;
 assert.equal(codecs.utf8, codec.utf8);
 assert.equal(kvrpcpb.Op.Put, 0);
-for (const one of [Rpc.rawGet.encode, SeededRandom, TransactionDetails]) assert.equal(typeof one, "function");
+for (const exported of [Rpc.rawGet.encode, SeededRandom, TransactionDetails]) {
+  assert.equal(typeof exported, "function");
+}
 console.log("done");

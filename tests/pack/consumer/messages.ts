@@ -7,10 +7,12 @@ import "@tikv/client";
 import * as messages from "@tikv/client/proto";
 
 // Importing the client must not build any descriptor, because that is slow.
-const made = Object.values(messages).flatMap((file) =>
-  Object.entries(file).filter(([name, one]) => /Schema$|^file_/.test(name) && Object.keys(one).length > 0)
+const descriptors = Object.values(messages).flatMap((file) =>
+  Object.entries(file).filter(([name, descriptor]) =>
+    /Schema$|^file_/.test(name) && Object.keys(descriptor).length > 0
+  )
 );
-assert.deepEqual(made.map(([name]) => name), []);
+assert.deepEqual(descriptors.map(([name]) => name), []);
 
 const { metapb } = messages;
 const region: messages.metapb.Region = create(metapb.RegionSchema, { id: 7n, peers: [{ id: 8n }] });

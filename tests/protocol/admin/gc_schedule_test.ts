@@ -10,14 +10,14 @@ import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 
 const MINUTE = 60_000;
-const GC = { keepMs: 60 * MINUTE };
+const GC_SCHEDULE = { keepMs: 60 * MINUTE };
 
 interface Fixture {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly warnings: readonly string[];
   open(options?: ConnectOptions): Promise<Client>;
-  pass(minutes: number): Promise<void>;
+  advanceMinutes(minutes: number): Promise<void>;
 }
 
 async function withFixture(
@@ -37,10 +37,10 @@ async function withFixture(
     clients.push(client);
     return client;
   };
-  const pass = (minutes: number): Promise<void> =>
+  const advanceMinutes = (minutes: number): Promise<void> =>
     new Promise((resolve) => void clock.timer(minutes * MINUTE, resolve));
   try {
-    await clock.run(work({ cluster, clock, warnings, open, pass }), 120 * MINUTE);
+    await clock.run(work({ cluster, clock, warnings, open, advanceMinutes }), 120 * MINUTE);
   } finally {
     await clock.run(Promise.all(clients.map((client) => client.close())));
     await clock.run(cluster.close());
@@ -53,46 +53,46 @@ async function ageInMinutes({ pd }: Client): Promise<number> {
 }
 
 test("eight clients together run GC about once per interval, and GC continues when only one remains", () =>
-  withFixture({}, async ({ cluster, warnings, open, pass }) => {
+  withFixture({}, async ({ cluster, warnings, open, advanceMinutes }) => {
     const reader = await open();
-    const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gcSchedule: GC })));
-    const assertFresh = async (): Promise<void> => {
+    const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gcSchedule: GC_SCHEDULE })));
+    const assertSafePointIsRecent = async (): Promise<void> => {
       const age = await ageInMinutes(reader);
       assert.ok(age >= 60 && age <= 73, `${age}`);
     };
-    await pass(35);
-    await assertFresh();
+    await advanceMinutes(35);
+    await assertSafePointIsRecent();
     assert.equal(cluster.calls.get("AdvanceTxnSafePoint"), 4);
     for (const client of clients.slice(1)) await client.close();
-    await pass(25);
-    await assertFresh();
+    await advanceMinutes(25);
+    await assertSafePointIsRecent();
     assert.deepEqual(warnings, []);
   }));
 
 test("short-lived jobs that exit in the middle of GC do not starve another client's scheduled GC", () =>
-  withFixture({}, async ({ open, pass }) => {
-    const gc = { ...GC, everyMs: 3 * MINUTE };
+  withFixture({}, async ({ open, advanceMinutes }) => {
+    const gc = { ...GC_SCHEDULE, everyMs: 3 * MINUTE };
     const reader = await open();
     for (let round = 0; round < 7; round++) {
       // Simulates a job that exits right after it advances the txn safe point.
       const stop = new AbortController();
-      await assert.rejects(reader.gc(GC, { signal: stop.signal, onProgress: () => stop.abort() }));
+      await assert.rejects(reader.gc(GC_SCHEDULE, { signal: stop.signal, onProgress: () => stop.abort() }));
       if (round === 0) await open({ gcSchedule: gc });
-      await pass(2);
+      await advanceMinutes(2);
     }
     assert.ok(await ageInMinutes(reader) < 75);
   }));
 
 for (const version of ["8.5", "latest"] as const) {
   test(`a blocked or failed scheduled GC run emits a warning and is retried (${version})`, () =>
-    withFixture({ version }, async ({ cluster, warnings, open, pass }) => {
+    withFixture({ version }, async ({ cluster, warnings, open, advanceMinutes }) => {
       cluster.faults.add(
         { method: version === "8.5" ? "UpdateGCSafePoint" : "AdvanceGCSafePoint", times: 1 },
         fault.grpcStatus(GRPC.PERMISSION_DENIED),
       );
       const client = await open({ gcSchedule: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
       const history = await client.acquireGcBarrier({ name: "export" });
-      await pass(12);
+      await advanceMinutes(12);
       assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
       const [failure, ...blockedWarnings] = warnings;
       assert.equal(failure, "Scheduled GC failed; it is retried at the next interval");
@@ -101,7 +101,7 @@ for (const version of ["8.5", "latest"] as const) {
         assert.match(warning, /^Scheduled GC is blocked at 2026-01-01T00:00.*export/);
       }
       await history.release();
-      await pass(6);
+      await advanceMinutes(6);
       assert.equal(warnings.length, 1 + blockedWarnings.length);
       assert.ok(await ageInMinutes(client) < 7);
     }));
@@ -117,7 +117,7 @@ test("scheduled GC is skipped if TiDB manages the safe point", async () => {
     { keyspace: "own", tidbOf: undefined, collects: true },
   ];
   for (const { keyspace, tidbOf, collects } of cases) {
-    await withFixture({ apiVersion: 2 }, async ({ cluster, warnings, open, pass }) => {
+    await withFixture({ apiVersion: 2 }, async ({ cluster, warnings, open, advanceMinutes }) => {
       for (const name of ["own", "other"]) {
         cluster.createKeyspace(name, { config: { gc_management_type: "keyspace_level" } });
       }
@@ -126,8 +126,8 @@ test("scheduled GC is skipped if TiDB manages the safe point", async () => {
         ? ""
         : `/keyspaces/tidb/${(await pd.keyspaces.getEnabled(tidbOf)).id}`;
       await pd.storage.put(namespace + version, "7");
-      await open({ keyspace, gcSchedule: { ...GC, everyMs: MINUTE } });
-      await pass(4);
+      await open({ keyspace, gcSchedule: { ...GC_SCHEDULE, everyMs: MINUTE } });
+      await advanceMinutes(4);
       assert.deepEqual(
         [(await pd.safePoints.state()).txnSafePoint > 0n, warnings],
         [collects, collects ? [] : ["Scheduled GC is skipped: TiDB uses this cluster and runs its own GC"]],
@@ -137,14 +137,14 @@ test("scheduled GC is skipped if TiDB manages the safe point", async () => {
 });
 
 test("close() does not wait for a scheduled run", () =>
-  withFixture({}, async ({ cluster, clock, warnings, open, pass }) => {
-    const client = await open({ gcSchedule: GC });
-    await pass(1.1);
+  withFixture({}, async ({ cluster, clock, warnings, open, advanceMinutes }) => {
+    const client = await open({ gcSchedule: GC_SCHEDULE });
+    await advanceMinutes(1.1);
     assert.equal(cluster.calls.get("AdvanceTxnSafePoint"), 1);
     const start = clock.now();
     await client.with({}).close();
     assert.equal(clock.now(), start);
-    await pass(30);
+    await advanceMinutes(30);
     assert.deepEqual([cluster.calls.get("AdvanceGCSafePoint"), warnings], [0, []]);
   }));
 
@@ -152,6 +152,9 @@ test("gcSchedule requires keepMs, a positive interval and transactional mode", (
   withFixture({}, async ({ open }) => {
     await assert.rejects(open({ gcSchedule: {} as never }), /"gcSchedule.keepMs"/);
     await assert.rejects(open({ gcSchedule: true as never }), TypeError);
-    await assert.rejects(open({ gcSchedule: { ...GC, everyMs: 0 } }), RangeError);
-    await assert.rejects(open({ gcSchedule: GC, dataMode: "raw" }), /"gcSchedule" with "dataMode" "raw"/);
+    await assert.rejects(open({ gcSchedule: { ...GC_SCHEDULE, everyMs: 0 } }), RangeError);
+    await assert.rejects(
+      open({ gcSchedule: GC_SCHEDULE, dataMode: "raw" }),
+      /"gcSchedule" with "dataMode" "raw"/,
+    );
   }));

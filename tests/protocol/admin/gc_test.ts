@@ -92,19 +92,19 @@ test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a 
     const leadingKeys = Array.from({ length: 1_020 }, (_, index) => `a${1_000 + index}`);
     const holder = await client.begin({ mode: "pessimistic" });
     await holder.lock([...leadingKeys, "c"]);
-    const sharers = await Promise.all(
+    const sharedLockHolders = await Promise.all(
       Array.from({ length: 10 }, () => client.begin({ mode: "pessimistic" })),
     );
-    for (const [index, sharer] of sharers.entries()) {
-      await sharer.lock([`own${index}`]);
-      await sharer.lock(["b"], { shared: true });
+    for (const [index, sharedHolder] of sharedLockHolders.entries()) {
+      await sharedHolder.lock([`own${index}`]);
+      await sharedHolder.lock(["b"], { shared: true });
     }
     const lockCounts: [string, number][] = [];
     for await (const { key, sharedLockInfos } of client.locks.scan({ end: "d" })) {
       lockCounts.push([utf8Decode(key), sharedLockInfos.length]);
     }
     assert.deepEqual(lockCounts, [...leadingKeys.map((key) => [key, 0]), ["b", 10], ["c", 0]]);
-    await Promise.all([holder, ...sharers].map((txn) => txn.rollback()));
+    await Promise.all([holder, ...sharedLockHolders].map((txn) => txn.rollback()));
   }));
 
 test("[TXN-168] [TXN-183] gc() commits a leftover secondary lock whose primary is committed", () =>
@@ -268,16 +268,16 @@ test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed ru
   withCluster(async (client, cluster) => {
     disableGcStateRpcs(cluster);
     await put(client, "1");
-    const grantedSafePoint = await client.pd.timestamp();
+    const advancedSafePoint = await client.pd.timestamp();
     const rule = cluster.faults.add(
       { method: "UpdateGCSafePoint" },
       fault.grpcStatus(GRPC.PERMISSION_DENIED),
     );
-    await assert.rejects(client.gc(grantedSafePoint, NO_WAIT));
+    await assert.rejects(client.gc(advancedSafePoint, NO_WAIT));
     rule.remove();
     const { safePoint } = await client.gc({ keepMs: 60_000 }, NO_WAIT);
-    assert.equal(safePoint, grantedSafePoint);
-    assert.equal((await client.pd.safePoints.state()).gcSafePoint, grantedSafePoint);
+    assert.equal(safePoint, advancedSafePoint);
+    assert.equal((await client.pd.safePoints.state()).gcSafePoint, advancedSafePoint);
   }));
 
 test("[TXN-184] acquireGcBarrier() rejects a timestamp below the safe point, a reserved name and a short TTL", () =>

@@ -63,16 +63,16 @@ test("[KS-007] checksum() of the same data is equal in every keyspace and on API
     connect(v2Cluster, { dataMode: "txn", keyspace: "two" }),
   ]);
   try {
-    const sums = [];
+    const checksums = [];
     for (const client of clients) {
       await fill(client);
       const { ts: _, ...sum } = await client.ranges.checksum({});
-      sums.push({ ...sum });
+      checksums.push({ ...sum });
     }
     const [first] = clients;
     assert.ok(first !== undefined);
     const expected = await expectedChecksum(first, {});
-    assert.deepEqual(sums, [expected, expected, expected]);
+    assert.deepEqual(checksums, [expected, expected, expected]);
   } finally {
     await Promise.all(clients.map((client) => client.close()));
     await Promise.all([v1Cluster.close(), v2Cluster.close()]);

@@ -125,14 +125,14 @@ test("[TXN-187] flashback() succeeds despite lost responses, leader transfers an
   // Makes the client's region cache stale.
   await cluster.split("r/11");
   await cluster.split("r/81");
-  const dropReplyFault = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
+  const dropReplyRules = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
     cluster.faults.add({ method, skip: 1, times: 2 }, fault.dropResponse())
   );
   const onProgress = (): void => {
     for (const key of ["r/1", "r/4", "r/8"]) void cluster.transferLeader(key);
   };
   await run(client.ranges.flashback(RANGE, { to, concurrency: 2, onProgress }));
-  assert.deepEqual(dropReplyFault.map(({ hits }) => hits), [2, 2]);
+  assert.deepEqual(dropReplyRules.map(({ hits }) => hits), [2, 2]);
   assert.equal(await fixture.read(), RESTORED);
 });
 
@@ -140,12 +140,12 @@ test("[TXN-187] a flashback request retried after a lost response does not overw
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
   const to = await seedVersions(fixture);
-  const dropReplyFault = cluster.faults.add(
+  const dropReplyRules = cluster.faults.add(
     { method: "KvFlashbackToVersion", times: 1 },
     fault.dropResponse(),
   );
   const flashback = client.ranges.flashback(RANGE, { to, concurrency: 1 });
-  while (dropReplyFault.hits === 0) await run(client.pd.timestamp());
+  while (dropReplyRules.hits === 0) await run(client.pd.timestamp());
   // This key sorts before all restored keys, so the store's idempotency check misses the earlier flashback.
   await put({ "r/0": "later" });
   await run(flashback);
@@ -162,8 +162,8 @@ test("[TXN-187] an interrupted flashback resumes from its cursor without overwri
   assert.equal(error.kind, "undetermined");
   busyRule.remove();
   // A new flashback is rejected and leaves the first one's GC barrier in place.
-  const restart = rejectsKind(run(client.ranges.flashback(RANGE, { to })), "region-unavailable");
-  assert.match((await restart).message, /Another flashback has closed regions/);
+  const secondFlashbackError = rejectsKind(run(client.ranges.flashback(RANGE, { to })), "region-unavailable");
+  assert.match((await secondFlashbackError).message, /Another flashback has closed regions/);
   const [barrierName = "", ...others] = await fixture.barriers();
   assert.match(barrierName, /^flashback-\d+$/);
   assert.deepEqual(others, []);
@@ -284,11 +284,11 @@ for (const commit of ["async", "2pc"] as const) {
       { method: "KvCommit", skip: commit === "2pc" ? 1 : 0 },
       fault.serverIsBusy(),
     );
-    let closing = 0;
+    let prepareCount = 0;
     const other = await run(connect(cluster, {
       dataMode: "txn",
       interceptors: [async (call, next) => {
-        if (call.method === "KvPrepareFlashbackToVersion" && closing++ === 3) await writer.commit();
+        if (call.method === "KvPrepareFlashbackToVersion" && prepareCount++ === 3) await writer.commit();
         return await next(call);
       }],
     }));
@@ -305,11 +305,11 @@ test("[TXN-187] a commit is undetermined, not failed, if its response is lost an
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
   const to = await seedVersions(fixture);
-  const dropReplyFault = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropResponse());
+  const dropReplyRules = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropResponse());
   const delayRule = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
   const commit = client.transaction((txn) => txn.put("r/1", "3"), { commit: "2pc" });
   const outcome = commit.then(() => undefined, (error) => error);
-  while (dropReplyFault.hits === 0) await run(client.pd.timestamp());
+  while (dropReplyRules.hits === 0) await run(client.pd.timestamp());
   const flashback = client.ranges.flashback(RANGE, { to });
   const error = await run(outcome);
   assert.ok(error instanceof UndeterminedError, String(error));
@@ -325,17 +325,17 @@ test("[TXN-187] closing the client during the prepare phase reports that regions
   const { client, cluster, run } = fixture;
   const to = await seedVersions(fixture);
   const other = await run(connect(cluster, { dataMode: "txn" }));
-  let closing: Promise<void> | undefined;
+  let prepareCount: Promise<void> | undefined;
   const flashback = other.ranges.flashback(RANGE, {
     to,
     concurrency: 1,
     onProgress: ({ regions }) => {
-      if (regions === 2) closing ??= other.close({ timeoutMs: 0 });
+      if (regions === 2) prepareCount ??= other.close({ timeoutMs: 0 });
     },
   });
   const error = await rejectsKind(run(flashback), "region-unavailable");
   assert.match(error.message, /without changing data: Some regions refuse/);
-  await run(closing ?? Promise.reject(new Error("it was not closed")));
+  await run(prepareCount ?? Promise.reject(new Error("it was not closed")));
   assert.ok((await run(client.ranges.cancelFlashback(RANGE))).regions >= 2);
   assert.equal(await fixture.read(), CHANGED);
 });
@@ -351,8 +351,8 @@ test("[TXN-187] flashback() rejects an invalid timestamp, range or cursor before
   await assert.rejects(ranges.flashback(RANGE, undefined as never), TypeError);
   await assert.rejects(ranges.flashback(RANGE, { to, until: 1 } as never), TypeError);
   await assert.rejects(ranges.flashback(RANGE, { to, cursor: "x" }), RangeError);
-  const future = timestampOf(BigInt(Date.now()) * 2n, 0n);
-  await assert.rejects(run(ranges.flashback(RANGE, { to: future })), RangeError);
+  const futureTs = timestampOf(BigInt(Date.now()) * 2n, 0n);
+  await assert.rejects(run(ranges.flashback(RANGE, { to: futureTs })), RangeError);
   const now = await fixture.now();
   await run(client.gc(now, { waitMs: 0 }));
   await assert.rejects(run(ranges.flashback(RANGE, { to })), hasKind("snapshot-too-old"));

@@ -150,14 +150,14 @@ test("close() waits for an in-flight range deletion and emits no warning", async
 
 test("a backup record in PD that is empty, corrupt or has no log backup does not block a range deletion", () =>
   withCluster(async (client) => {
-    const heldUntilTs = `${await client.pd.timestamp() * 2n}`;
+    const leaseExpiryTs = `${await client.pd.timestamp() * 2n}`;
     const recordWithoutLog = {
       name: "early",
       startHex: "",
       endHex: "",
       checkpointTs: "0",
       seenTs: "0",
-      heldUntilTs,
+      heldUntilTs: leaseExpiryTs,
     };
     for (
       const [name, value] of Object.entries({

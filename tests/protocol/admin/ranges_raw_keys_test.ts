@@ -16,12 +16,12 @@ for (const method of ["delete", "destroy"] as const) {
       await using raw = await connect(cluster, { apiVersion, dataMode: "raw" });
       // The encoded bounds are padded with zeros, so they sort after "dir/" and after "index/".
       const keys = ["dir/", "dir/cache", "hits/home", "index/", "index/1"];
-      const families = apiVersion === 1 ? [raw.raw, raw.raw.columnFamily("write")] : [raw.raw];
-      for (const family of families) await family.batchPut(keys.map((key) => [key, "1"]));
+      const columnFamilies = apiVersion === 1 ? [raw.raw, raw.raw.columnFamily("write")] : [raw.raw];
+      for (const columnFamily of columnFamilies) await columnFamily.batchPut(keys.map((key) => [key, "1"]));
       await txn.ranges[method]({ start: "dir/", end: "index/" });
-      for (const family of families) {
+      for (const columnFamily of columnFamilies) {
         assert.deepEqual(
-          await family.sub("", { key: codec.utf8 }).scanKeys({}).toArray(),
+          await columnFamily.sub("", { key: codec.utf8 }).scanKeys({}).toArray(),
           apiVersion === 1 ? ["dir/", "index/1"] : keys,
         );
       }

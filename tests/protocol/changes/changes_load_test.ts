@@ -16,7 +16,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 // Preloaded, because a dynamic import takes real time, during which virtual time must not pass.
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
-import { changesUpTo, leaveStaleLock, openFeed, started } from "../../helpers/feeds.ts";
+import { changesUpTo, leaveStaleLock, openFeed, startIterator } from "../../helpers/feeds.ts";
 
 interface Fixture {
   readonly cluster: Playground;
@@ -48,10 +48,10 @@ async function withFixture<T>(
     if (path.startsWith("/cdcpb.")) {
       handlers.onMessage = (message) => (traffic.bytes += message.length, onMessage(message));
     }
-    const wire = stream(endpoint, path, handlers, wireOptions);
-    const send = wire.send.bind(wire);
-    wire.send = (message) => (count(path), send(message));
-    return wire;
+    const wireStream = stream(endpoint, path, handlers, wireOptions);
+    const send = wireStream.send.bind(wireStream);
+    wireStream.send = (message) => (count(path), send(message));
+    return wireStream;
   };
   const warnings: string[] = [];
   const client = await clock.run(connect(cluster, {
@@ -80,11 +80,11 @@ async function writeBacklog({ put }: Fixture, count: number): Promise<string[]> 
 }
 
 test("watchers share one GC barrier and one subscription per region, so requests do not grow with their number", async () => {
-  const trafficOf = (count: number): Promise<Fixture["traffic"]> =>
+  const measureTraffic = (count: number): Promise<Fixture["traffic"]> =>
     withFixture({}, async ({ cluster, client, traffic, sleep }) => {
       const keys = Array.from({ length: count }, (_, i) => `k${i % 10}/${i}`);
       const watches = await Promise.all(
-        keys.map((key) => started(client.watch([key], { value: codec.utf8 }))),
+        keys.map((key) => startIterator(client.watch([key], { value: codec.utf8 }))),
       );
       await sleep(2_000);
       // Count only steady-state requests: each watcher starts with a separate backfill.
@@ -101,7 +101,7 @@ test("watchers share one GC barrier and one subscription per region, so requests
       assert.equal((await client.pd.safePoints.state()).barriers.length, 1);
       return { ...traffic };
     });
-  const [trafficOf30, trafficOf300] = [await trafficOf(30), await trafficOf(300)];
+  const [trafficOf30, trafficOf300] = [await measureTraffic(30), await measureTraffic(300)];
   assert.ok(
     trafficOf300.pd <= trafficOf30.pd * 1.2 && trafficOf300.requests <= trafficOf30.requests * 1.2,
     JSON.stringify({ few: trafficOf30, many: trafficOf300 }),
@@ -114,7 +114,7 @@ test("at most 128 watchers run their initial read concurrently", async () => {
     let count = 0;
     const initialReads = Array.from(
       { length: 150 },
-      (_, i) => started(client.watch([`a${i}`, "b"])).then(() => count++),
+      (_, i) => startIterator(client.watch([`a${i}`, "b"])).then(() => count++),
     );
     await sleep(1_500);
     const first = count;
@@ -125,7 +125,10 @@ test("at most 128 watchers run their initial read concurrently", async () => {
 
 test("watchers of the same key receive separate copies of its value", async () => {
   await withFixture({}, async ({ client, put }) => {
-    const watches = [await started(client.watch(["a"])), await started(client.watch({ prefix: "a" }))];
+    const watches = [
+      await startIterator(client.watch(["a"])),
+      await startIterator(client.watch({ prefix: "a" })),
+    ];
     await put("a", "1");
     for (const watch of watches) {
       const value = (await watch.next()).value.entries.get("a");
@@ -142,14 +145,14 @@ test("with a spill directory, a backlog of 100 times the buffer size is fetched 
     const { ts: since } = await client.snapshot();
     const expectedChanges = await writeBacklog(fixture, 300);
     const options = { since, maxBufferedBytes: 6_000, spillDirectory };
-    const feed = await started(client.changes({ prefix: "a" }, options));
+    const feed = await startIterator(client.changes({ prefix: "a" }, options));
     const { cursor } = (await feed.next()).value;
     assert.deepEqual(readdirSync(spillDirectory), []);
     const end = await client.pd.timestamp();
     assert.deepEqual(await changesUpTo(feed, end), expectedChanges.slice(2));
     assert.ok(traffic.bytes < 1.1 * 300 * 2_000, `${traffic.bytes} bytes`);
-    const resumed = client.changes({ prefix: "a" }, { ...options, since: cursor });
-    assert.deepEqual(await changesUpTo(resumed, end), expectedChanges.slice(2));
+    const resumedFeed = client.changes({ prefix: "a" }, { ...options, since: cursor });
+    assert.deepEqual(await changesUpTo(resumedFeed, end), expectedChanges.slice(2));
     assert.deepEqual(warnings, []);
   }).finally(() => rmSync(spillDirectory, { recursive: true }));
 });
@@ -184,7 +187,7 @@ test("a transaction larger than the buffer is delivered whole, or in chunks with
 test("a consumer that stops reading does not fill the spill directory", async () => {
   await withFixture({}, async (fixture) => {
     const { client, traffic, warnings, sleep } = fixture;
-    const feed = await started(
+    const feed = await startIterator(
       client.changes({ prefix: "a" }, { maxBufferedBytes: 6_000, spillDirectory: tmpdir() }),
     );
     const expectedChanges = await writeBacklog(fixture, 10);
@@ -203,11 +206,11 @@ test("an unusable spill directory fails the feed and leaves no barrier", async (
     const { client } = fixture;
     const spillDirectory = mkdtempSync(join(tmpdir(), "spill-"));
     const changes = client.changes({ prefix: "a" }, { maxBufferedBytes: 1, spillDirectory });
-    const feed = await started(changes).finally(() => rmSync(spillDirectory, { recursive: true }));
+    const feed = await startIterator(changes).finally(() => rmSync(spillDirectory, { recursive: true }));
     await writeBacklog(fixture, 1);
     const expected = { kind: "misuse", message: /spillDirectory.*ENOENT/ };
     await assert.rejects(changesUpTo(feed, await client.pd.timestamp()), expected);
-    await assert.rejects(started(changes), expected);
+    await assert.rejects(startIterator(changes), expected);
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.throws(() => client.changes({}, { spillDirectory: "" }), RangeError);
     assert.throws(() => client.changes({}, { spillDirectory: 1 as never }), TypeError);
@@ -229,7 +232,7 @@ test("at most 32 regions run their incremental scan concurrently", async () => {
   const splitKeys = Array.from({ length: 41 }, (_, i) => `a${10 + i}`);
   await withFixture({ splitKeys }, async ({ cluster, client, traffic, sleep }) => {
     cluster.setFeedFaults({ scanMs: 2_000 });
-    const feed = started(client.changes({ start: "a10", end: "a50" }));
+    const feed = startIterator(client.changes({ start: "a10", end: "a50" }));
     await sleep(1_000);
     const { requests } = traffic;
     await feed;
@@ -239,7 +242,7 @@ test("at most 32 regions run their incremental scan concurrently", async () => {
 
 test('frequent writes to a key that starts with "r" do not stall the resolved timestamps of its region', async () => {
   await withFixture({}, async ({ client, put, sleep }) => {
-    const feed = await started(client.changes({ prefix: "q" }));
+    const feed = await startIterator(client.changes({ prefix: "q" }));
     let events = 0;
     const consumer = (async () => {
       while (!(await feed.next()).done) events++;
@@ -277,7 +280,7 @@ for (const [cause, stall] of STALLS) {
   test(`a stalled feed emits one warning for all readers, with the region, lag and cause: ${cause.source}`, async () => {
     await withFixture({}, async (fixture) => {
       const { cluster, client, warnings, sleep } = fixture;
-      await Promise.all(["a", "b"].map((prefix) => started(client.changes({ prefix }))));
+      await Promise.all(["a", "b"].map((prefix) => startIterator(client.changes({ prefix }))));
       await Promise.all([stall(fixture), sleep(14_000)]);
       assert.equal(warnings.length, 1, warnings.join("\n"));
       assert.match(
@@ -291,7 +294,7 @@ for (const [cause, stall] of STALLS) {
 test("a feed clears a stale lock even if another subscriber remains registered on the region", async () => {
   await withFixture({}, async ({ cluster, client, warnings }) => {
     openFeed(cluster).register("s");
-    const feed = await started(client.changes({ prefix: "s" }));
+    const feed = await startIterator(client.changes({ prefix: "s" }));
     await leaveStaleLock(client, "s");
     assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["s=1"]);
     assert.deepEqual(warnings, []);
@@ -304,8 +307,8 @@ test("a stale lock on an unknown key emits a warning and does not block watch()"
     otherSubscriber.register("s");
     await sleep(10);
     await leaveStaleLock(client, "s");
-    const watch = await started(client.watch(["s", "t"], { value: codec.utf8 }));
-    const feed = started(client.changes({ prefix: "s" }));
+    const watch = await startIterator(client.watch(["s", "t"], { value: codec.utf8 }));
+    const feed = startIterator(client.changes({ prefix: "s" }));
     for (const value of ["2", "3"]) {
       await put("t", value);
       assert.equal((await watch.next()).value.entries.get("t"), value);
@@ -328,7 +331,9 @@ test("on TiKV versions where a change feed can crash the store, watch() polls an
     await withFixture({ storeVersion }, async ({ client, traffic, warnings, put }) => {
       await put("a", "1");
       const stop = new AbortController();
-      const watch = await started(client.watch({ prefix: "a" }, { value: codec.utf8, signal: stop.signal }));
+      const watch = await startIterator(
+        client.watch({ prefix: "a" }, { value: codec.utf8, signal: stop.signal }),
+      );
       await client.transaction((txn) => (txn.delete("a"), txn.put("ab", "2")));
       const { entries, changed } = (await watch.next()).value;
       assert.deepEqual([[...entries.values()], changed.length], [["2"], 2]);
@@ -337,7 +342,7 @@ test("on TiKV versions where a change feed can crash the store, watch() polls an
       stop.abort(new Error("enough"));
       await assert.rejects(pendingNext, stop.signal.reason);
       warnings.length = 0;
-      await started(client.changes({ prefix: "a" }));
+      await startIterator(client.changes({ prefix: "a" }));
       assert.equal(/can crash.*8\.5\.4/.test(warnings.join()), isUnsafe, storeVersion);
     });
   }

@@ -20,7 +20,7 @@ function format({ changes }: ChangeEvent): string {
 }
 
 /** Reads `count` transaction events. */
-async function take(changes: AsyncIterable<ChangeEvent>, count: number): Promise<ChangeEvent[]> {
+async function takeEvents(changes: AsyncIterable<ChangeEvent>, count: number): Promise<ChangeEvent[]> {
   const events: ChangeEvent[] = [];
   for await (const event of changes) {
     if (event.kind === "transaction") events.push(event);
@@ -46,7 +46,7 @@ test("changes() yields whole transactions in commit order, with old and new valu
     await put(client, { a: "1", z: "1" });
     await put(client, { a: "2", b: "x".repeat(300) });
     await put(client, { a: undefined });
-    const events = await take(client.changes({ end: "p" }, { since: ts }), 3);
+    const events = await takeEvents(client.changes({ end: "p" }, { since: ts }), 3);
     assert.deepEqual(events.map(format), ["a:->1", `a:1>2 b:->${"x".repeat(300)}`, "a:2>-"]);
     assert.ok(events.every((event, index) => index === 0 || event.ts > (events[index - 1]?.ts ?? 0n)));
   }, { splitKeys: ["b", "m"] });
@@ -61,9 +61,9 @@ test("changes() starts at the current timestamp by default, and a snapshot at a 
     await put(client, { a: "after" });
     const events = [(await first).value, (await iterator.next()).value] as ChangeEvent[];
     assert.deepEqual(events.map(format), ["a:before>after", ""]);
-    const resolved = events[1];
-    assert.equal(resolved?.kind, "resolved");
-    const snapshot = await client.snapshot({ ts: resolved?.ts });
+    const resolvedEvent = events[1];
+    assert.equal(resolvedEvent?.kind, "resolved");
+    const snapshot = await client.snapshot({ ts: resolvedEvent?.ts });
     assert.equal(utf8Decode(await snapshot.get("a") ?? new Uint8Array()), "after");
     await iterator.return?.();
   });
@@ -74,14 +74,14 @@ test("a feed resumes after the event of its cursor, and rejects a cursor from an
     const { ts } = await client.snapshot();
     for (const value of ["1", "2", "3"]) await put(client, { a: value });
     const range = { prefix: "a" };
-    const [first] = await take(client.changes(range, { since: ts }), 1);
-    const remainingEvents = await take(client.changes(range, { since: first?.cursor }), 2);
+    const [first] = await takeEvents(client.changes(range, { since: ts }), 1);
+    const remainingEvents = await takeEvents(client.changes(range, { since: first?.cursor }), 2);
     assert.deepEqual(remainingEvents.map(format), ["a:1>2", "a:2>3"]);
     await assert.rejects(
-      take(client.changes({ prefix: "b" }, { since: first?.cursor }), 1),
+      takeEvents(client.changes({ prefix: "b" }, { since: first?.cursor }), 1),
       hasKind("misuse"),
     );
-    await assert.rejects(take(client.changes(range, { since: "x" }), 1), RangeError);
+    await assert.rejects(takeEvents(client.changes(range, { since: "x" }), 1), RangeError);
   });
 });
 
@@ -95,7 +95,7 @@ test("a feed cannot start below the GC safe point, and an open feed blocks GC", 
     await sleep(3_000);
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
     await assert.rejects(
-      take(client.changes({ prefix: "a" }, { since: ts }), 1),
+      takeEvents(client.changes({ prefix: "a" }, { since: ts }), 1),
       hasKind("snapshot-too-old"),
     );
     await first;
@@ -151,7 +151,7 @@ test("a feed resolves the locks of a crashed client", async () => {
   await withVirtualCluster(async ({ cluster, client }) => {
     const { ts } = await client.snapshot();
     await leaveLock(cluster, ["a", "m"]);
-    const events = await take(client.changes({ start: "m", end: "p" }, { since: ts }), 1);
+    const events = await takeEvents(client.changes({ start: "m", end: "p" }, { since: ts }), 1);
     assert.deepEqual(events.map(format), ["m:->1"]);
   });
 });
@@ -192,7 +192,7 @@ test("a flashback is delivered as one transaction", async () => {
     const { ts } = await client.snapshot();
     await put(client, { a: "2", b: "1", n: "2" });
     await client.ranges.flashback({ start: "a", end: "p" }, { to: ts });
-    const events = await take(client.changes({ end: "p" }, { since: ts }), 2);
+    const events = await takeEvents(client.changes({ end: "p" }, { since: ts }), 2);
     assert.deepEqual(events.map(format), ["a:1>2 b:->1 n:1>2", "a:2>1 b:1>- n:2>1"]);
     const iterator = client.changes({ end: "p" })[Symbol.asyncIterator]();
     const next = iterator.next();
@@ -219,7 +219,7 @@ test("if a pipelined transaction writes twice to a key during a slow incremental
       txn.put("a", "first");
       await sleep(100);
       cluster.setFeedFaults({ scanMs: 4_000 });
-      const consumer = take(client.changes({ prefix: "a" }, { since: ts }), 1);
+      const consumer = takeEvents(client.changes({ prefix: "a" }, { since: ts }), 1);
       await sleep(500); // The incremental scan has read the first lock and sends its row in 500 ms.
       txn.put("a", "second");
       await sleep(5_000);
@@ -236,7 +236,7 @@ test("changes() streams raw writes on API V2, and is unsupported for a raw clien
     await client.raw.delete("a/1");
     await client.transaction((txn) => txn.put("a/1", "of a transaction"));
     const raw = { mode: "raw", since: ts } as const;
-    const [first, second] = await take(client.changes({ prefix: "a/" }, raw), 2);
+    const [first, second] = await takeEvents(client.changes({ prefix: "a/" }, raw), 2);
     assert.deepEqual([first, second].map((event) => event && format(event)), ["a/2:->1", "a/1:->-"]);
     const iterator = client.changes({ prefix: "a/" }, { ...raw, since: second?.cursor })
       [Symbol.asyncIterator]();
@@ -250,13 +250,13 @@ test("changes() streams raw writes on API V2, and is unsupported for a raw clien
     }
     await iterator.return?.();
     await assert.rejects(
-      take(client.changes({ prefix: "a/" }, { since: second?.cursor }), 1),
+      takeEvents(client.changes({ prefix: "a/" }, { since: second?.cursor }), 1),
       hasKind("misuse"),
     );
   }, { apiVersion: 2 });
   await withVirtualCluster(
     async ({ client }) => {
-      await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+      await assert.rejects(takeEvents(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
     },
     {},
     { dataMode: "raw" },
@@ -288,7 +288,7 @@ test("exceptSource filters out transactions with that txnSource", async () => {
     await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17 });
     await put(client, { a: "other" });
     for (const exceptSource of [17n, 17]) {
-      const [event] = await take(client.changes({ prefix: "a" }, { since: ts, exceptSource }), 1);
+      const [event] = await takeEvents(client.changes({ prefix: "a" }, { since: ts, exceptSource }), 1);
       assert.equal(event === undefined ? "" : format(event), "a:own>other");
     }
   });
@@ -309,21 +309,21 @@ test("sub() on a feed applies codecs and strips the key prefix", async () => {
 
 test("changes() rejects unsafe ranges, mixed data, invalid options and stores without CDC", async () => {
   await withVirtualCluster(async ({ client }) => {
-    await assert.rejects(take(client.changes(), 1), hasKind("unsupported"));
-    await assert.rejects(take(client.changes({ prefix: "row/" }), 1), hasKind("unsupported"));
+    await assert.rejects(takeEvents(client.changes(), 1), hasKind("unsupported"));
+    await assert.rejects(takeEvents(client.changes({ prefix: "row/" }), 1), hasKind("unsupported"));
     assert.throws(() => client.changes({ prefix: "a" }, { sinse: 1n } as never), TypeError);
     assert.throws(() => client.changes({ prefix: "a" }, { since: 1 as never }), TypeError);
   });
   await withVirtualCluster(
     async ({ client }) => {
-      await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+      await assert.rejects(takeEvents(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
     },
     {},
     { dataMode: "mixed" },
   );
   await withVirtualCluster(async ({ cluster, client }) => {
     cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
-    await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+    await assert.rejects(takeEvents(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
   });
 });
 
@@ -334,7 +334,7 @@ test("EventFeedV2 is not called if the stores use another API version", async ()
       dataMode: "txn",
       ...(apiVersion === 1 ? { apiVersion: 2 } : { apiVersion: 1 }),
     });
-    await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
+    await assert.rejects(takeEvents(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
     assert.equal(cluster.calls.get("EventFeedV2"), 0);
     await client.close();
     await cluster.close();
@@ -346,14 +346,14 @@ test("an abort signal or client.close() ends a feed", async () => {
     const controller = new AbortController();
     const reason = new Error("enough");
     const consumer = assert.rejects(
-      take(client.changes({ prefix: "a" }, { signal: controller.signal }), 1),
+      takeEvents(client.changes({ prefix: "a" }, { signal: controller.signal }), 1),
       reason,
     );
     await sleep(500);
     controller.abort(reason);
     await consumer;
     const other = await connect(cluster);
-    const closedRejection = assert.rejects(take(other.changes({ prefix: "a" }), 1), hasKind("closed"));
+    const closedRejection = assert.rejects(takeEvents(other.changes({ prefix: "a" }), 1), hasKind("closed"));
     await sleep(500);
     await other.close();
     await closedRejection;
@@ -444,7 +444,7 @@ test("changes that exceed maxBufferedBytes are fetched again without loss", asyn
     for (let i = 0; i < 40; i++) {
       await put(client, { [`a${i % 7}`]: `${i}-${"x".repeat(500)}`, m: String(i) });
     }
-    const events = await take(client.changes({ end: "p" }, { since: ts, maxBufferedBytes: 5_000 }), 40);
+    const events = await takeEvents(client.changes({ end: "p" }, { since: ts, maxBufferedBytes: 5_000 }), 40);
     const received = events.map(({ changes }) => utf8Decode(changes.at(-1)?.value ?? new Uint8Array()));
     assert.deepEqual(received, Array.from({ length: 40 }, (_, i) => String(i)));
   }, { splitKeys: ["b"] });

@@ -8,7 +8,7 @@ import { live, type LiveResult } from "../../../src/live/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { inVirtualTime } from "../../helpers/virtual_cluster.ts";
 
-const ALL = { prefix: "k/" };
+const RANGE = { prefix: "k/" };
 const text = (reader: Reader) => reader.sub("k/", { key: codec.utf8, value: codec.utf8 });
 
 /** Applies changes in one transaction: `"a=1"` is a put and `"-a"` is a delete. */
@@ -61,7 +61,7 @@ for (const [name, read, irrelevantWrites, relevantWrites] of READS) {
     inVirtualTime({ splitKeys: ["k/c"] }, async ({ client, sleep }) => {
       await write(client, "b=1", "c=1", "d=1");
       let runs = 0;
-      collect(live(client, ALL, (reader) => (runs++, read(reader))));
+      collect(live(client, RANGE, (reader) => (runs++, read(reader))));
       await sleep(100);
       for (const change of irrelevantWrites) await write(client, change);
       await sleep(3_000);
@@ -109,7 +109,7 @@ test("live: a read outside the range fails the query even if the callback catche
     for (const read of reads) {
       const query = live(
         client,
-        ALL,
+        RANGE,
         (reader) => Promise.resolve(reader).then(read as never).catch(() => "fallback"),
       );
       await assert.rejects(query[Symbol.asyncIterator]().next(), RangeError);
@@ -122,7 +122,7 @@ test("live: a result computed despite a failed read is discarded and retried", (
     const outage = cluster.faults.add({ method: "KvScan" }, fault.dropRequest());
     const read = (reader: Reader) =>
       text(reader).scanKeys({}, { timeoutMs: 500 }).toArray().catch(() => "fallback");
-    const collected = collect(live(client, ALL, read));
+    const collected = collect(live(client, RANGE, read));
     await sleep(2_000);
     outage.remove();
     await sleep(10_000);
@@ -130,16 +130,16 @@ test("live: a result computed despite a failed read is discarded and retried", (
     assert.match(warnings.join(), /A live query failed and will be retried/);
   }));
 
-for (const [name, filler] of [["few", 0], ["too many to keep", 5]] as const) {
+for (const [name, fillerCount] of [["few", 0], ["too many to keep", 5]] as const) {
   test(`live: commits during a run are checked against that run's read set (buffered commits: ${name})`, () =>
     inVirtualTime({}, async ({ client, sleep }) => {
       await write(client, "pointer=a", "a=1", "b=1");
       let runs = 0;
-      const collected = collect(live(client, ALL, async (reader) => {
+      const collected = collect(live(client, RANGE, async (reader) => {
         const key = await text(reader).get("pointer") ?? "";
         const value = await text(reader).get(key);
         if (++runs > 1) {
-          for (let i = 0; i < filler; i++) await write(client, `filler=${"x".repeat(500_000)}`);
+          for (let i = 0; i < fillerCount; i++) await write(client, `filler=${"x".repeat(500_000)}`);
           await write(client, runs === 2 ? "b=2" : "a=2");
           await sleep(10);
         }
@@ -156,10 +156,10 @@ test("live: 1,000 subscribers that share a query object or query key cause one r
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
     const read = (reader: Reader) => (runs++, text(reader).get("a"));
-    const sharedQuery = live(client, ALL, read, { key: "a" });
+    const sharedQuery = live(client, RANGE, read, { key: "a" });
     const subscribers = Array.from(
       { length: 1_000 },
-      (_, i) => collect(i % 2 ? sharedQuery : live(client, ALL, read, { key: "a" })),
+      (_, i) => collect(i % 2 ? sharedQuery : live(client, RANGE, read, { key: "a" })),
     );
     await sleep(100);
     await write(client, "a=1");
@@ -176,7 +176,7 @@ test("live: 1,000 subscribers that share a query object or query key cause one r
 test("live: reruns are rate-limited, and a slow consumer gets the latest result", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     let runs = 0;
-    const query = live(client, ALL, (reader) => (runs++, text(reader).get("a")), { minIntervalMs: 500 });
+    const query = live(client, RANGE, (reader) => (runs++, text(reader).get("a")), { minIntervalMs: 500 });
     const slowConsumer = query[Symbol.asyncIterator]();
     await slowConsumer.next();
     for (let i = 1; i <= 90; i++) {
@@ -193,8 +193,8 @@ test("live: a query stops when its last subscriber leaves, and restarts for the 
     let runs = 0;
     const read = (reader: Reader) => (runs++, text(reader).get("a"));
     const stop = new AbortController();
-    const idleIterator = live(client, ALL, read, { key: "a", signal: stop.signal })[Symbol.asyncIterator]();
-    const waitingIterator = live(client, ALL, read, { key: "a" })[Symbol.asyncIterator]();
+    const idleIterator = live(client, RANGE, read, { key: "a", signal: stop.signal })[Symbol.asyncIterator]();
+    const waitingIterator = live(client, RANGE, read, { key: "a" })[Symbol.asyncIterator]();
     await Promise.all([idleIterator.next(), waitingIterator.next()]);
     const pending = waitingIterator.next();
     await sleep(100);
@@ -205,7 +205,7 @@ test("live: a query stops when its last subscriber leaves, and restarts for the 
     await sleep(100);
     assert.equal(runs, 1);
     await assert.rejects(idleIterator.next(), /stop/);
-    const newSubscriber = collect(live(client, ALL, read, { key: "a" }));
+    const newSubscriber = collect(live(client, RANGE, read, { key: "a" }));
     await sleep(100);
     await client.close();
     await sleep(1);
@@ -218,7 +218,7 @@ test("live: a query stops when its last subscriber leaves, and restarts for the 
 test("live: an error from the callback ends every iteration with that error", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const error = new Error("bad record");
-    const query = live(client, ALL, async (reader) => await text(reader).get("a") && Promise.reject(error));
+    const query = live(client, RANGE, async (reader) => await text(reader).get("a") && Promise.reject(error));
     const subscribers = [collect(query), collect(query)];
     await sleep(100);
     await write(client, "a=1");
@@ -231,7 +231,7 @@ test("live: an error from the callback ends every iteration with that error", ()
 test("live: while the feed is stalled, a query polls its read set and reruns the callback only after a change", () =>
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
     cluster.setFeedFaults({ busy: 1 });
-    const collected = collect(live(client, ALL, (reader) => text(reader).scanKeys({}).toArray()));
+    const collected = collect(live(client, RANGE, (reader) => text(reader).scanKeys({}).toArray()));
     await sleep(15_000);
     await write(client, "a=1");
     await sleep(5_000);
@@ -240,11 +240,11 @@ test("live: while the feed is stalled, a query polls its read set and reruns the
 
 test("live: invalid arguments throw synchronously, and an unsupported range fails the first read", () =>
   inVirtualTime({}, async ({ client }) => {
-    assert.throws(() => live({} as never, ALL, () => 1), TypeError);
+    assert.throws(() => live({} as never, RANGE, () => 1), TypeError);
     assert.throws(() => live(client, "k/" as never, () => 1), TypeError);
     assert.throws(() => live(client, [], () => 1), RangeError);
-    assert.throws(() => live(client, ALL, undefined as never), TypeError);
-    assert.throws(() => live(client, ALL, () => 1, { minIntervalMs: -1 }), RangeError);
+    assert.throws(() => live(client, RANGE, undefined as never), TypeError);
+    assert.throws(() => live(client, RANGE, () => 1, { minIntervalMs: -1 }), RangeError);
     await assert.rejects(live(client, {}, () => 1)[Symbol.asyncIterator]().next(), { kind: "unsupported" });
   }));
 
@@ -254,10 +254,10 @@ test("live: a query keeps updating after a flashback of its range and a long idl
     const { ts } = await client.snapshot();
     await write(client, "a=new", "z=new");
     const read = async (reader: Reader) => [...(await text(reader).batchGet(["a", "z"])).values()].join();
-    const collected = collect(live(await open(), ALL, read));
+    const collected = collect(live(await open(), RANGE, read));
     await sleep(2_000);
     cluster.faults.add({ method: "KvFlashbackToVersion", times: 1 }, fault.delay(2_000));
-    await client.ranges.flashback(ALL, { to: ts });
+    await client.ranges.flashback(RANGE, { to: ts });
     await sleep(90_000);
     await write(client, "a=last");
     await sleep(100);

@@ -113,8 +113,11 @@ test("close() waits for a load() with a slow source, and for resolve() of an und
   await using fixture = await start();
   const { clock, cluster, client } = fixture;
   const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
-  const undetermined = client.transaction((txn) => txn.put("a", "1"), { commit: "1pc", timeoutMs: 500 });
-  const status = undetermined.then(
+  const undeterminedCommit = client.transaction((txn) => txn.put("a", "1"), {
+    commit: "1pc",
+    timeoutMs: 500,
+  });
+  const status = undeterminedCommit.then(
     () => assert.fail("expected an undetermined commit"),
     async (error: unknown) => {
       dropReplyRule.remove();

@@ -105,7 +105,7 @@ for (const status of [{ code: GRPC.CANCELLED, message: "" }, { code: GRPC.INVALI
           assert.equal(call.path, "/tikvpb.Tikv/RawGet");
           // The probe has the same context and no key.
           assert.deepEqual([...message], [0x0a, 2, 0x30, 1]);
-          if (isForeign) call.end({ code: GRPC.INVALID_ARGUMENT, message: MISMATCH });
+          if (isForeign) call.end({ code: GRPC.INVALID_ARGUMENT, message: MISMATCH_MESSAGE });
           else (call.send(new Uint8Array()), call.end());
         },
       });
@@ -123,4 +123,4 @@ for (const status of [{ code: GRPC.CANCELLED, message: "" }, { code: GRPC.INVALI
   });
 }
 
-const MISMATCH = "the cluster id of the request does not match the TiKV cluster";
+const MISMATCH_MESSAGE = "the cluster id of the request does not match the TiKV cluster";

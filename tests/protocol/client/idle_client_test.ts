@@ -20,7 +20,7 @@ interface Fixture extends AsyncDisposable {
   readonly options: Pick<ConnectOptions, "environment" | "transport" | "idleCloseMs">;
   readonly events: ClientEvent[];
   /** Counts the client's pending timers and open streams. */
-  held(): number;
+  openHandles(): number;
   /** Advances past the idle timeout and asserts that no timer or stream remains. */
   becomeIdle(): Promise<void>;
   put(key: string, value: string): Promise<unknown>;
@@ -42,15 +42,15 @@ async function start(
       ...clusterOptions,
     }),
   );
-  const held = new Set<unknown>();
+  const openHandles = new Set<unknown>();
   const countingClock: Clock = {
     now: () => clock.now(),
     wallNow: () => clock.wallNow(),
     pauseFor: (work) => clock.pauseFor(work),
     timer: (ms, callback): Timer => {
-      const timer = clock.timer(ms, () => (held.delete(timer), callback()));
-      held.add(timer);
-      return { cancel: () => (held.delete(timer), timer.cancel()) };
+      const timer = clock.timer(ms, () => (openHandles.delete(timer), callback()));
+      openHandles.add(timer);
+      return { cancel: () => (openHandles.delete(timer), timer.cancel()) };
     },
   };
   const inner = cluster.connectOptions().transport;
@@ -60,10 +60,12 @@ async function start(
     closeAddress: (...args) => inner.closeAddress(...args),
     close: () => inner.close(),
     stream: (endpoint, path, handlers, options) => {
-      const onClose: typeof handlers.onClose = (status) => (held.delete(stream), handlers.onClose(status));
+      const onClose: typeof handlers.onClose = (
+        status,
+      ) => (openHandles.delete(stream), handlers.onClose(status));
       const onMessage = handlers.onMessage.bind(handlers);
       const stream = inner.stream(endpoint, path, { onMessage, onClose }, options);
-      held.add(stream);
+      openHandles.add(stream);
       return stream;
     },
   };
@@ -78,10 +80,10 @@ async function start(
     client,
     options,
     events,
-    held: () => held.size,
+    openHandles: () => openHandles.size,
     async becomeIdle(): Promise<void> {
       await clock.advance(IDLE_MS + 5_000);
-      assert.equal(held.size, 0);
+      assert.equal(openHandles.size, 0);
     },
     put: (key, value) => clock.run(client.transaction((txn) => txn.put(key, value))),
     get: (key) => clock.run(client.transaction((txn) => txn.sub("", TEXT).get(key))),
@@ -98,7 +100,7 @@ for (const [name, clusterOptions] of [["PD", {}], ["PD microservices", { service
     for (const value of ["1", "2"]) {
       await fixture.put("k", value);
       await fixture.clock.advance(IDLE_MS - 1_000);
-      assert.ok(fixture.held() > 0);
+      assert.ok(fixture.openHandles() > 0);
       await fixture.becomeIdle();
       fixture.events.length = 0;
       await fixture.clock.advance(600_000);
@@ -190,10 +192,10 @@ test("an open transaction prevents the idle shutdown and keeps its locks alive",
     const txn = await clock.run(client.begin({ mode }));
     if (mode === "pessimistic") await clock.run(txn.getForUpdate("k"));
     await clock.advance(3 * IDLE_MS);
-    assert.ok(fixture.held() > 0);
+    assert.ok(fixture.openHandles() > 0);
     if (mode === "pessimistic") {
-      const blocked = client.transaction((other) => other.getForUpdate("k"), { mode, timeoutMs: 1_000 });
-      await assert.rejects(clock.run(blocked));
+      const blockedTxn = client.transaction((other) => other.getForUpdate("k"), { mode, timeoutMs: 1_000 });
+      await assert.rejects(clock.run(blockedTxn));
     }
     txn.put("k", mode);
     await clock.run(txn.commit());
@@ -267,12 +269,12 @@ test("acquireGcBarrier() prevents the idle shutdown, so that barrier renewals fo
   await using fixture = await start();
   const { clock, client } = fixture;
   for (const end of ["release", "detach"] as const) {
-    const held = await clock.run(client.acquireGcBarrier({ name: end }));
+    const openHandles = await clock.run(client.acquireGcBarrier({ name: end }));
     await clock.advance(3 * IDLE_MS);
     fixture.events.length = 0;
     await clock.advance(61_000);
     assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
-    await clock.run(held[end]());
+    await clock.run(openHandles[end]());
     await fixture.becomeIdle();
   }
 });

@@ -20,7 +20,7 @@ async function connectAndFill(cluster: Playground): Promise<Client> {
 
 /** Returns the heap size after a full garbage collection. */
 async function usedBytes(): Promise<number> {
-  for (let turn = 0; turn < 3; turn++) {
+  for (let tick = 0; tick < 3; tick++) {
     await new Promise<void>((resolve) => void setImmediate(resolve));
     fullGc();
   }

@@ -16,14 +16,14 @@ function withLog(
 
 test("a write conflict error includes both timestamps and redacts the key", () =>
   withLog(async ({ client }) => {
-    const loser = await client.begin();
-    await loser.get("a");
+    const conflictingTxn = await client.begin();
+    await conflictingTxn.get("a");
     await client.transaction((txn) => txn.put("a", "1"));
-    loser.put("a", "2");
-    await assert.rejects(loser.commit(), {
+    conflictingTxn.put("a", "2");
+    await assert.rejects(conflictingTxn.commit(), {
       kind: "write-conflict",
       message: new RegExp(
-        `^Write conflict on key <redacted> \\(1 byte\\): startTs ${loser.startTs}, conflicting commitTs \\d+ `,
+        `^Write conflict on key <redacted> \\(1 byte\\): startTs ${conflictingTxn.startTs}, conflicting commitTs \\d+ `,
       ),
     });
   }));
@@ -34,13 +34,13 @@ test("a deadlock error includes the other transaction's startTs", () =>
     const second = await client.begin({ mode: "pessimistic" });
     await first.getForUpdate("a");
     await second.getForUpdate("b");
-    const waiting = first.getForUpdate("b");
+    const blockedLock = first.getForUpdate("b");
     await assert.rejects(second.getForUpdate("a"), {
       kind: "deadlock",
       message: `Deadlock with transaction ${first.startTs} while locking key <redacted> (1 byte)`,
     });
     await second.rollback();
-    await waiting;
+    await blockedLock;
     await first.rollback();
   }));
 

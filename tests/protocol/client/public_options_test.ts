@@ -97,8 +97,10 @@ test("[CFG-001] [RPC-002] a busy client uses up to connectionsPerStore connectio
     fixture.cluster.faults.add({ method: "RawGet" }, fault.delay(5));
     // A connection is full with 1,024 requests.
     await getMany(fixture, 2_100);
-    const lanes = fixture.wire.filter(({ path }) => path.endsWith("/BatchCommands")).map(({ lane }) => lane);
-    assert.equal(new Set(lanes).size, connectionsPerStore);
+    const connectionIndexes = fixture.wire.filter(({ path }) => path.endsWith("/BatchCommands")).map((
+      { lane },
+    ) => lane);
+    assert.equal(new Set(connectionIndexes).size, connectionsPerStore);
   }
 });
 
@@ -117,12 +119,16 @@ test("[CFG-022] a PD request is retried after pdTimeoutMs", async () => {
 
 test("[CFG-012] [REG-001] [REG-005] a cached region is reloaded after it has been idle for regionCacheTtlMs", async () => {
   await using fixture = await start({ regionCacheTtlMs: 10_000 });
-  const lookUpsAfter = async (idleMs: number): Promise<number> => {
+  const countLookupsAfter = async (idleMs: number): Promise<number> => {
     await fixture.clock.advance(idleMs);
     await getMany(fixture, 1);
     return fixture.metric("load_region_cache_seconds_count");
   };
-  assert.deepEqual([await lookUpsAfter(0), await lookUpsAfter(5_000), await lookUpsAfter(60_000)], [1, 1, 2]);
+  assert.deepEqual([
+    await countLookupsAfter(0),
+    await countLookupsAfter(5_000),
+    await countLookupsAfter(60_000),
+  ], [1, 1, 2]);
 });
 
 test("[CFG-014] [REG-034] the health check of an unresponsive store times out after storeLivenessTimeoutMs", async () => {
@@ -288,7 +294,7 @@ test("[TXN-169] [TXN-171] client.locks lists a lock and its waiter", async () =>
 });
 
 test("[TXN-133] [TXN-136] a pipelined transaction is throttled by writeThrottleRatio and sends BroadcastTxnStatus", async () => {
-  const virtualMs = async (writeThrottleRatio: number): Promise<number> => {
+  const measureElapsedMs = async (writeThrottleRatio: number): Promise<number> => {
     await using fixture = await start();
     const { clock, cluster, client } = fixture;
     cluster.faults.add({ method: "KvFlush" }, fault.delay(100));
@@ -303,7 +309,7 @@ test("[TXN-133] [TXN-136] a pipelined transaction is throttled by writeThrottleR
     assert.ok(cluster.calls.get("BroadcastTxnStatus") > 0);
     return elapsedMs;
   };
-  assert.ok(await virtualMs(0.75) >= await virtualMs(0) + 300);
+  assert.ok(await measureElapsedMs(0.75) >= await measureElapsedMs(0) + 300);
 });
 
 test("[TXN-006] [TXN-156] [TXN-060] the exported key and timestamp helpers work with the client's values", async () => {

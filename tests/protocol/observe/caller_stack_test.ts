@@ -63,7 +63,7 @@ const FAULTS = {
 } as const;
 
 /** Runs the call from a function named `loadOrders` and returns the stack of its error. */
-async function stackOf(fixture: ClientFixture, call: Call): Promise<string> {
+async function captureStack(fixture: ClientFixture, call: Call): Promise<string> {
   async function loadOrders(): Promise<void> {
     await call(fixture.client);
   }
@@ -80,7 +80,7 @@ for (const [faultName, effect] of Object.entries(FAULTS)) {
     fixture.cluster.faults.add({ storeId: 1n }, effect);
     const missing: string[] = [];
     for (const [name, call] of Object.entries(CALLS)) {
-      const stack = await stackOf(fixture, call);
+      const stack = await captureStack(fixture, call);
       if (!stack.includes("loadOrders")) missing.push(name);
     }
     assert.deepEqual(missing, []);
@@ -98,10 +98,10 @@ test("the stack traces of write-conflict, key-exists and undetermined errors inc
     await txn.commit();
   };
   const insert: Call = () => client.transaction((txn) => txn.insert("k", "v"));
-  for (const call of [conflict, insert]) assert.match(await stackOf(fixture, call), /loadOrders/);
+  for (const call of [conflict, insert]) assert.match(await captureStack(fixture, call), /loadOrders/);
   cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
   const lostResponseCall: Call = () => client.transaction((txn) => txn.put("k", "v"), SHORT_TIMEOUT);
-  assert.match(await stackOf(fixture, lostResponseCall), /^UndeterminedError: [^]*loadOrders/);
+  assert.match(await captureStack(fixture, lostResponseCall), /^UndeterminedError: [^]*loadOrders/);
 });
 
 test("the stack trace of a DecodeError includes the calling function", async () => {
@@ -113,7 +113,7 @@ test("the stack trace of a DecodeError includes the calling function", async () 
     () => drain(view.scan({})),
     () => view.scan({}).toArray(),
   ];
-  for (const call of calls) assert.match(await stackOf(fixture, call), /^DecodeError: [^]*loadOrders/);
+  for (const call of calls) assert.match(await captureStack(fixture, call), /^DecodeError: [^]*loadOrders/);
 });
 
 test("calls cancelled by close() get separate errors and stacks", async () => {

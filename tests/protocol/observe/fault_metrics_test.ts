@@ -182,7 +182,7 @@ const ROWS:
             txn.statement(async () => {
               await txn.getForUpdate("a");
               await txn.get("b");
-              if (runs++ === 0) await other.transaction((rival) => rival.put("b", "1"));
+              if (runs++ === 0) await other.transaction((otherTxn) => otherTxn.put("b", "1"));
               txn.put("b", "2");
             }, { current: true }), { mode: "pessimistic" }));
         },

@@ -31,8 +31,8 @@ test("[REG-059] a slow successful call emits a slow-call event with a latency br
   await clock.run(client.raw.put("secret", "1"));
   assert.deepEqual(eventsOf("slow-call"), []);
 
-  using _slow = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(400));
-  using _busy = cluster.faults.add({ method: "RawGet", times: 1 }, fault.notLeader());
+  using _delayRule = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(400));
+  using _regionErrorRule = cluster.faults.add({ method: "RawGet", times: 1 }, fault.notLeader());
   assert.ok(await clock.run(client.raw.get("secret")));
 
   const [slowCall, ...extraEvents] = eventsOf("slow-call");
@@ -53,7 +53,7 @@ test("[REG-059] [OBS-066] a slow transaction emits one slow-call event that incl
   await using fixture = await start({ slowCallMs: 300 });
   const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.transaction((txn) => txn.put("k", "0")));
-  using _slow = cluster.faults.add({ method: "KvGet" }, fault.delay(100));
+  using _delayRule = cluster.faults.add({ method: "KvGet" }, fault.delay(100));
   cluster.stallTso(50);
   await clock.run(client.transaction(async (txn) => {
     for (const key of ["a", "b", "c"]) await txn.get(key);
@@ -75,14 +75,14 @@ test("[REG-059] [OBS-008] each scan page emits a call event, and an abandoned pr
   await clock.run(Promise.all([1, 2, 3, 4].map((key) => client.raw.put(`k${key}`, "1"))));
   const calls = (): unknown[] =>
     eventsOf("call").flatMap(({ operation, error }) => operation === "raw.scan" ? [error] : []);
-  using _slow = cluster.faults.add({ method: "RawScan", times: 1 }, fault.delay(400));
+  using _delayRule = cluster.faults.add({ method: "RawScan", times: 1 }, fault.delay(400));
   const range = { start: "k1", end: "k5" };
   assert.equal((await clock.run(client.raw.scan(range, { batchSize: 2, limit: 4 }).toArray())).length, 4);
   assert.deepEqual(calls(), [undefined, undefined]);
   assert.deepEqual(eventsOf("slow-call").map(({ operation, requests }) => [operation, requests[0]?.method]), [
     ["raw.scan", "RawScan"],
   ]);
-  using _lost = cluster.faults.add({ method: "RawScan", times: 1 }, fault.dropRequest());
+  using _dropRule = cluster.faults.add({ method: "RawScan", times: 1 }, fault.dropRequest());
   cluster.faults.add({ method: "RawScan" }, fault.delay(1));
   const earlyExitScan = (async () => {
     for await (const _ of client.raw.scan(range, { batchSize: 1 })) break;
@@ -96,7 +96,7 @@ test("[RPC-034] hung-request is emitted while a request hangs, and again each ti
   await using fixture = await start({ hungRequestMs: 1_000, attemptTimeoutMs: 60_000, timeoutMs: 10_000 });
   const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.raw.put("k", "1"));
-  using _lost = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
+  using _dropRule = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
   const reads = Promise.allSettled([client.raw.get("k"), client.raw.get("k")]);
   await clock.advance(1_600);
   const [hungEvent, ...extraEvents] = eventsOf("hung-request");
@@ -133,7 +133,7 @@ test("[REG-059] with slowCallMs, an error's context includes successful requests
   await using fixture = await start({ observe: undefined, slowCallMs: 60_000, timeoutMs: 3_000 });
   const { clock, cluster, client } = fixture;
   await clock.run(client.transaction((txn) => txn.put("k", "1")));
-  using _slow = cluster.faults.add({ method: "KvGet" }, fault.delay(50));
+  using _delayRule = cluster.faults.add({ method: "KvGet" }, fault.delay(50));
   const txnPromise = client.transaction(async (txn) => {
     await txn.get("k");
     txn.insert("k", "2");
@@ -148,7 +148,7 @@ test("[REG-059] a timeout error lists the failed requests and their durations, e
   await using fixture = await start({ observe: undefined, timeoutMs: 3_000, attemptTimeoutMs: 1_000 });
   const { clock, cluster, client } = fixture;
   await clock.run(client.raw.put("k", "1"));
-  using _lost = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
+  using _dropRule = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
   const error = await clock.run(client.raw.get("k").then(() => undefined, (error: unknown) => error));
   assert.ok(TikvError.is(error));
   const { requests = [], attempts } = error.context;
@@ -162,7 +162,7 @@ test("a PD call emits a call event, and a slow-call event if it exceeds slowCall
   const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.pd.timestamp());
   assert.deepEqual(eventsOf("slow-call"), []);
-  using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(252));
+  using _delayRule = cluster.faults.add({ method: "GetAllStores" }, fault.delay(252));
   await clock.run(client.pd.stores());
   await assert.rejects(clock.run(client.pd.stores({ timeoutMs: 100 })), { kind: "timeout" });
 
@@ -186,7 +186,7 @@ test("Pd.connect() accepts slowCallMs", async () => {
   const observe = (event: ClientEvent) => void (event.type === "slow-call" && slowCall.push(event.operation));
   const { transport, environment } = options;
   const pd = await clock.run(Pd.connect([...endpoints], { transport, environment, observe, slowCallMs: 50 }));
-  using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(100));
+  using _delayRule = cluster.faults.add({ method: "GetAllStores" }, fault.delay(100));
   await clock.run(pd.stores().finally(() => pd.close()));
   assert.deepEqual(slowCall, ["pd.stores"]);
 });

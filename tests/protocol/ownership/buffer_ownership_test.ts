@@ -37,7 +37,7 @@ const { output: [{ code }] } = await build({
 const evaluate = new Function("exports", "require", code);
 
 /** Loads the call table with a fresh copy of the library, so that module-level state is uninitialized. */
-function coldTable(): typeof table {
+function loadFreshCalls(): typeof table {
   const exports = {};
   evaluate(exports, createRequire(import.meta.url));
   return exports as typeof table;
@@ -109,7 +109,10 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
       // Repeat as the first call of a process, with an empty key and value.
       for (const input of hasFastPaths ? ["string", "Buffer"] as const : ["Buffer"] as const) {
         const usage: BufferUsage = { input, after: "keep" };
-        assert.deepEqual(await clock.run(observe(usage, 0, coldTable())), await clock.run(observe(usage, 0)));
+        assert.deepEqual(
+          await clock.run(observe(usage, 0, loadFreshCalls())),
+          await clock.run(observe(usage, 0)),
+        );
       }
     });
   }
@@ -132,7 +135,9 @@ test("a batch call copies its input before it returns, even if encoding yields t
       ),
     ),
   );
-  caller.take((await caller.call(client.raw.batchGet(names.map((key) => caller.bytes(key))))).values());
+  caller.consumeResult(
+    (await caller.call(client.raw.batchGet(names.map((key) => caller.bytes(key))))).values(),
+  );
   assert.deepEqual(caller.log, names);
 });
 
@@ -140,10 +145,10 @@ test("a Uint8Array with a detached buffer is rejected instead of being treated a
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.raw.put("a", "1");
-  const detached = Uint8Array.of(0x78);
-  structuredClone(detached.buffer, { transfer: [detached.buffer] });
-  await assert.rejects(client.raw.put("a", detached), /detached/);
-  await assert.rejects(client.raw.deleteRange({ end: detached }), /detached/);
+  const detachedBytes = Uint8Array.of(0x78);
+  structuredClone(detachedBytes.buffer, { transfer: [detachedBytes.buffer] });
+  await assert.rejects(client.raw.put("a", detachedBytes), /detached/);
+  await assert.rejects(client.raw.deleteRange({ end: detachedBytes }), /detached/);
   assert.deepEqual(await client.raw.get("a"), Uint8Array.of(0x31));
 });
 
@@ -152,7 +157,7 @@ test("raw.coprocessor() copies its request", async () => {
   const caller = new Caller({ input: "Buffer", after: "overwrite" }, 1);
   await using client = await connect(cluster, {
     interceptors: [(call, next) => {
-      if (call.method === "RawCoprocessor") caller.take(structuredClone(call.request));
+      if (call.method === "RawCoprocessor") caller.consumeResult(structuredClone(call.request));
       return next(call);
     }],
   });

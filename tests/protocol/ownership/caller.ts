@@ -3,7 +3,7 @@
 import { Buffer } from "node:buffer";
 import { createContext, runInContext } from "node:vm";
 
-const ForeignBytes: typeof Uint8Array = runInContext("Uint8Array", createContext());
+const CrossRealmUint8Array: typeof Uint8Array = runInContext("Uint8Array", createContext());
 
 /** Allocators for argument buffers, by buffer type. */
 const ALLOCATORS = {
@@ -11,7 +11,7 @@ const ALLOCATORS = {
   "Buffer": (length: number) => Buffer.alloc(length),
   "pooled Buffer": (length: number) => Buffer.allocUnsafe(length),
   "subarray": (length: number) => new Uint8Array(length + 6).fill(0x23).subarray(3, 3 + length),
-  "other realm": (length: number) => new ForeignBytes(length),
+  "other realm": (length: number) => new CrossRealmUint8Array(length),
 };
 
 export interface BufferUsage {
@@ -27,7 +27,7 @@ export class Caller {
   readonly log: unknown[] = [];
   readonly #usage: BufferUsage;
   readonly #size: number;
-  readonly #passed: Uint8Array[] = [];
+  readonly #passedBuffers: Uint8Array[] = [];
 
   constructor(usage: BufferUsage, size: number) {
     this.#usage = usage;
@@ -56,25 +56,25 @@ export class Caller {
     if (input === "string") return content as Uint8Array;
     const bytes = ALLOCATORS[input](content.length);
     bytes.set(typeof content === "string" ? Buffer.from(content, "latin1") : content);
-    this.#passed.push(bytes);
+    this.#passedBuffers.push(bytes);
     return bytes;
   }
 
   /** Reuses the call's argument buffers immediately, without awaiting `result`. */
   call<T>(result: T): T {
-    for (const bytes of this.#passed.splice(0)) this.#reuse(bytes);
+    for (const bytes of this.#passedBuffers.splice(0)) this.#reuse(bytes);
     return result;
   }
 
   /** Like `call()`, then passes the result (or each item of an async iterable) to `take()`. */
   async read(pending: unknown): Promise<void> {
     const result = await this.call(pending);
-    if (!(Symbol.asyncIterator in Object(result))) return this.take(result);
-    for await (const item of result as AsyncIterable<unknown>) this.take(item);
+    if (!(Symbol.asyncIterator in Object(result))) return this.consumeResult(result);
+    for await (const item of result as AsyncIterable<unknown>) this.consumeResult(item);
   }
 
   /** Logs each byte array in a result, and reuses it before reading the next. */
-  take(result: unknown): void {
+  consumeResult(result: unknown): void {
     if (this.log.length > 2_000) throw new Error("The result does not end");
     if (ArrayBuffer.isView(result)) {
       const bytes = new Uint8Array(result.buffer, result.byteOffset, result.byteLength);
@@ -82,7 +82,7 @@ export class Caller {
       this.#reuse(bytes);
     } else if (typeof result === "object" && result !== null) {
       const parts = Symbol.iterator in result ? result as Iterable<unknown> : Object.values(result);
-      for (const part of parts) this.take(part);
+      for (const part of parts) this.consumeResult(part);
     } else if (typeof result === "boolean" || result === undefined || result === null) {
       // Timestamps, IDs and durations differ between runs.
       this.log.push(result);

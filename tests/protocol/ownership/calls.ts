@@ -27,7 +27,7 @@ type Calls<T = Client> = Readonly<Record<string, Call<T>>>;
 function callsOn<T>(
   name: string,
   calls: Calls<T>,
-  open: (client: Client, use: (target: T) => unknown) => unknown,
+  open: (client: Client, callback: (target: T) => unknown) => unknown,
 ): Calls {
   return Object.fromEntries(
     Object.entries(calls).map(([method, call]): [string, Call] => [
@@ -38,11 +38,11 @@ function callsOn<T>(
 }
 
 function inTxn(name: string, calls: Calls<Transaction>, options: BeginOptions = {}): Calls {
-  return callsOn(name, calls, async (client, use) => {
+  return callsOn(name, calls, async (client, callback) => {
     const txn = await client.begin(options);
     try {
       txn.put("c-own", "own write");
-      await use(txn);
+      await callback(txn);
       await txn.commit();
     } finally {
       await txn[Symbol.asyncDispose]();
@@ -51,7 +51,7 @@ function inTxn(name: string, calls: Calls<Transaction>, options: BeginOptions = 
 }
 
 /** Runs a call three times, so that later runs read from a cache, the write buffer or a held lock. */
-function thrice<T>(call: Call<T>): Call<T> {
+function repeatThreeTimes<T>(call: Call<T>): Call<T> {
   return async (caller, target) => {
     for (let run = 0; run < 3; run++) await caller.read(call(caller, target));
   };
@@ -63,7 +63,7 @@ function* reusingSource(caller: Caller): Generator<Entry> {
 
 function makeUpdater(caller: Caller): (old: unknown) => Uint8Array {
   return (old) => {
-    caller.take(old);
+    caller.consumeResult(old);
     return caller.value("X");
   };
 }
@@ -71,11 +71,11 @@ function makeUpdater(caller: Caller): (old: unknown) => Uint8Array {
 const BYTES = { key: codec.bytes, value: codec.bytes };
 
 const READS: Calls<Pick<Reader, "get" | "has" | "batchGet" | "scan" | "scanKeys" | "count">> = {
-  get: thrice((caller, view) => view.get(caller.key("a"))),
+  get: repeatThreeTimes((caller, view) => view.get(caller.key("a"))),
   has: (caller, view) => view.has(caller.key("a")),
-  batchGet: thrice(async (caller, view) => {
+  batchGet: repeatThreeTimes(async (caller, view) => {
     const values = await view.batchGet(caller.keys("abex"));
-    caller.take(values.keys());
+    caller.consumeResult(values.keys());
     return [values.has(caller.key("b")), values];
   }),
   scan: async (caller, view) => {
@@ -86,7 +86,7 @@ const READS: Calls<Pick<Reader, "get" | "has" | "batchGet" | "scan" | "scanKeys"
   count: (caller, view) => view.count(caller.range()),
   toPage: async (caller, view) => {
     const { items, cursor } = await caller.call(view.scan(caller.range(), { limit: 2 })).toPage();
-    caller.take(items);
+    caller.consumeResult(items);
     return view.scan(caller.range(), { cursor }).pages();
   },
 };
@@ -100,15 +100,15 @@ const WRITES: Calls<Transaction> = {
   },
   insert: (caller, txn) => caller.call(txn.insert(caller.key("x"), caller.value("X"))),
   delete: (caller, txn) => caller.call(txn.delete(caller.key("a"))),
-  update: thrice((caller, txn) => txn.update(caller.key("a"), makeUpdater(caller))),
+  update: repeatThreeTimes((caller, txn) => txn.update(caller.key("a"), makeUpdater(caller))),
 };
 
 const LOCKS: Calls<Transaction> = {
   lock: (caller, txn) => txn.lock(caller.keys("ab")),
-  getForUpdate: thrice((caller, txn) => txn.getForUpdate(caller.key("a"))),
+  getForUpdate: repeatThreeTimes((caller, txn) => txn.getForUpdate(caller.key("a"))),
   hasForUpdate: (caller, txn) => txn.hasForUpdate(caller.key("a")),
-  batchGetForUpdate: thrice((caller, txn) => txn.batchGetForUpdate(caller.keys("abx"))),
-  scanForUpdate: thrice((caller, txn) => txn.scanForUpdate(caller.range(), { limit: 4 })),
+  batchGetForUpdate: repeatThreeTimes((caller, txn) => txn.batchGetForUpdate(caller.keys("abx"))),
+  scanForUpdate: repeatThreeTimes((caller, txn) => txn.scanForUpdate(caller.range(), { limit: 4 })),
 };
 
 export const RAW_CALLS: Calls = {
@@ -139,15 +139,17 @@ export const RAW_CALLS: Calls = {
     },
     compareAndSwap: (caller, raw) =>
       raw.atomic().compareAndSwap(caller.key("a"), { expect: caller.value("A"), value: caller.value("X") }),
-    putIfAbsent: thrice((caller, raw) => raw.atomic().putIfAbsent(caller.key("x"), caller.value("X"))),
+    putIfAbsent: repeatThreeTimes((caller, raw) =>
+      raw.atomic().putIfAbsent(caller.key("x"), caller.value("X"))
+    ),
     update: (caller, raw) => raw.atomic().update(caller.key("a"), makeUpdater(caller)),
     increment: (caller, raw) => raw.atomic().sub("", { value: codec.int64 }).increment(caller.key("x")),
     touch: (caller, raw) => raw.atomic().touch(caller.key("a"), 1_000),
-  }, (client, use) => use(client.raw)),
+  }, (client, callback) => callback(client.raw)),
   "plan.toKeys": async (caller, client) => {
     const plan = client.plan(Rpc.rawPut, { value: caller.value("X") }).toKeys(caller.keys("b"), (keys) => {
       const key = Uint8Array.from(keys[0] ?? []);
-      caller.take(keys);
+      caller.consumeResult(keys);
       return { key };
     });
     for (let run = 0; run < 2; run++) await caller.read(plan.run());
@@ -155,7 +157,7 @@ export const RAW_CALLS: Calls = {
   "plan.toRegionsOf": async (caller, client) => {
     const plan = client.plan(Rpc.rawScan, { limit: 9 }).toRegionsOf(caller.range(), (range) => {
       const body = { startKey: Uint8Array.from(range.start), endKey: Uint8Array.from(range.end) };
-      caller.take(range);
+      caller.consumeResult(range);
       return body;
     });
     for (let run = 0; run < 2; run++) await caller.read(plan.concurrency(1).run());
@@ -163,12 +165,12 @@ export const RAW_CALLS: Calls = {
   "codec.structured": (caller) => {
     const { encode, decode } = codec.structured();
     const encoded = caller.call(encode([caller.value("X"), Uint16Array.of(1, 2), Uint8Array.of(3).buffer]));
-    const [bytes, words, buffer] = caller.call(decode(caller.bytes(encoded))) as [
+    const [bytes, wordArray, buffer] = caller.call(decode(caller.bytes(encoded))) as [
       unknown,
       unknown,
       ArrayBuffer,
     ];
-    return [encoded, bytes, words, new Uint8Array(buffer)];
+    return [encoded, bytes, wordArray, new Uint8Array(buffer)];
   },
   "codec.tuple": (caller) => {
     const { encode, decode, rangeOfPrefix } = codec.tuple<Uint8Array[]>();
@@ -186,10 +188,10 @@ export const RAW_CALLS: Calls = {
 export const TXN_CALLS: Calls = {
   ...callsOn<Awaited<ReturnType<Client["snapshot"]>>>("snapshot", {
     ...READS,
-    getVersioned: thrice((caller, view) => view.getVersioned(caller.key("a"))),
-    batchGetVersioned: thrice((caller, view) => view.batchGetVersioned(caller.keys("abx"))),
+    getVersioned: repeatThreeTimes((caller, view) => view.getVersioned(caller.key("a"))),
+    batchGetVersioned: repeatThreeTimes((caller, view) => view.batchGetVersioned(caller.keys("abx"))),
     sub: (caller, view) => caller.call(view.sub(caller.key("b"))).scan({}),
-  }, async (client, use) => use(await client.snapshot())),
+  }, async (client, callback) => callback(await client.snapshot())),
   ...inTxn("txn", {
     ...READS,
     ...WRITES,
@@ -226,8 +228,8 @@ export const TXN_CALLS: Calls = {
     await caller.read(client.locks.scan(caller.range()));
     const locks = await Array.fromAsync(client.locks.scan({}));
     const resolvePromise = client.locks.resolve(locks);
-    caller.take(locks);
-    caller.take((await resolvePromise).waitMs > 0);
+    caller.consumeResult(locks);
+    caller.consumeResult((await resolvePromise).waitMs > 0);
     txn.put(caller.key("b"), "X");
     const { commitTs } = await txn.commit();
     const outcome = await caller.call(
@@ -235,8 +237,8 @@ export const TXN_CALLS: Calls = {
     );
     return Object.values(outcome).includes(commitTs);
   },
-  "ranges.run": thrice((caller, { ranges }) =>
-    ranges.run({ start: caller.key("a") }, ({ range }) => caller.take(range), { concurrency: 1 })
+  "ranges.run": repeatThreeTimes((caller, { ranges }) =>
+    ranges.run({ start: caller.key("a") }, ({ range }) => caller.consumeResult(range), { concurrency: 1 })
   ),
   "ranges.checksum": async (caller, { ranges }) =>
     caller.log.push((await ranges.checksum(caller.range())).checksum),
@@ -263,7 +265,7 @@ export const TXN_CALLS: Calls = {
     }
     let remaining = 2;
     for await (const { kind, changes } of feed) {
-      caller.take(changes);
+      caller.consumeResult(changes);
       if (kind === "transaction" && --remaining === 0) break;
     }
   },
@@ -271,7 +273,11 @@ export const TXN_CALLS: Calls = {
     let remaining = 2;
     for await (const state of caller.call(client.watch(caller.keys("bc")))) {
       // The map is updated in place, so reuse only a value that is about to be replaced.
-      caller.take([state.changed, state.entries.get(caller.key("b")), state.entries.has(caller.key("c"))]);
+      caller.consumeResult([
+        state.changed,
+        state.entries.get(caller.key("b")),
+        state.entries.has(caller.key("c")),
+      ]);
       if (--remaining === 0) break;
       await client.transaction((txn) => txn.put(caller.key("b"), "changed"));
     }
@@ -289,14 +295,14 @@ export const TXN_CALLS: Calls = {
       for await (
         const revision of caller.call(storage.watch({ prefix: caller.key("b") }, { afterRevision }))
       ) {
-        caller.take(revision);
+        caller.consumeResult(revision);
         break;
       }
       for (const letter of "bc") {
         await caller.read(storage.delete(caller.key(letter), { withPrevious: true }));
       }
     },
-  }, (client, use) => use(client.pd)),
+  }, (client, callback) => callback(client.pd)),
   ...inTxn("layers", {
     collection: async (caller, txn) => {
       const unique = { byHead: (value: Uint8Array) => value.subarray(0, 1) };
@@ -342,7 +348,7 @@ export const TXN_CALLS: Calls = {
       await caller.read(kv.list({ prefix: caller.keys("k") }, { batchSize: 1 }));
       let remaining = 2;
       for await (const entries of caller.call(kv.watch([caller.keys("kb"), caller.keys("kc")]))) {
-        caller.take(entries);
+        caller.consumeResult(entries);
         if (--remaining === 0) break;
         await kv.delete(caller.keys("kb"));
       }

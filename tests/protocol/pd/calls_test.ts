@@ -292,8 +292,8 @@ test("[PD-004] each request header has the cluster ID and caller ID", async () =
 });
 
 test("controlTransport replaces the transport for unary calls and TSO", async () => {
-  const { clock, network, cluster, options, pd: unused } = await pdSetup({ addresses: TWO_MEMBERS });
-  await unused.close();
+  const { clock, network, cluster, options, pd: defaultPd } = await pdSetup({ addresses: TWO_MEMBERS });
+  await defaultPd.close();
   const addresses: string[] = [];
   const { Pd } = await import("../../../src/pd/client.ts");
   const delegate = network.transport();
@@ -381,7 +381,7 @@ test("[PD-019] [REG-019] pdCircuitBreaker suspends region lookups while PD is ov
   }));
   await clock.run(client.raw.put("known", "1"));
   await clock.run(cluster.split("m"));
-  const overload = cluster.faults.add(
+  const overloadRule = cluster.faults.add(
     { method: ["GetRegion", "BatchScanRegions"] },
     fault.grpcStatus(GRPC.RESOURCE_EXHAUSTED, "rate limit exceeded"),
   );
@@ -398,7 +398,7 @@ test("[PD-019] [REG-019] pdCircuitBreaker suspends region lookups while PD is ov
   assert.ok(await clock.run(client.pd.timestamp()) > 0n);
   const error = await rejectsKind(clock.run(client.pd.region("z", { timeoutMs: 500 })), "connection");
   assert.equal(error.message.split("the circuit breaker is open").length, 2, error.message);
-  overload.remove();
+  overloadRule.remove();
   assert.equal((await clock.run(pendingLookups)).filter((region) => region !== undefined).length, 4);
   await clock.run(client.close());
   await cluster.close();
@@ -434,12 +434,12 @@ test("[PD-053] regions() batches many ranges into one request, up to a size limi
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { dataMode: "txn" });
   await client.pd.splitRegions(["1100", "1300"]);
-  const requestsFor = async (length: number): Promise<[regions: number, requests: number]> => {
+  const countRequests = async (length: number): Promise<[regions: number, requests: number]> => {
     const ranges = Array.from({ length }, (_, i) => ({ prefix: `${1000 + i}/` }));
     cluster.calls.clear();
     const regions = await Array.fromAsync(client.pd.regions(ranges));
     return [regions.length, cluster.calls.get("BatchScanRegions")];
   };
-  assert.deepEqual(await requestsFor(150), [2, 1]);
-  assert.deepEqual(await requestsFor(600), [3, 2]);
+  assert.deepEqual(await countRequests(150), [2, 1]);
+  assert.deepEqual(await countRequests(600), [3, 2]);
 });

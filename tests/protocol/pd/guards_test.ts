@@ -44,9 +44,9 @@ test("pd.splitRegions() needs no data mode on API V1TTL stores, which do not sup
   await client.pd.splitRegions(["m"]);
   assert.deepEqual((await client.pd.region("m"))?.start, utf8Encode("m"));
 
-  await using keyspaces = await Playground.start({ stores: 1, apiVersion: 2 });
-  await using mismatched = await connect(keyspaces, { apiVersion: 1 });
-  await rejectsKind(mismatched.pd.splitRegions(["m"]), "unsupported");
+  await using v2Cluster = await Playground.start({ stores: 1, apiVersion: 2 });
+  await using mismatchedClient = await connect(v2Cluster, { apiVersion: 1 });
+  await rejectsKind(mismatchedClient.pd.splitRegions(["m"]), "unsupported");
 });
 
 test("UnsafeDestroyRange in a keyspace is rejected while the data mode is unknown", async () => {
@@ -75,6 +75,6 @@ test("unknown fields in rules, barriers and config changes are rejected", async 
   }
   // Values that PD returned can be written back.
   await pd.placement.set(rule);
-  for (const listed of await pd.placement.list()) await pd.placement.set(listed);
+  for (const placementRule of await pd.placement.list()) await pd.placement.set(placementRule);
   await pd.safePoints.setBarrier(await pd.safePoints.setBarrier({ name: "b", ts, ttlMs: 60_000 }));
 });

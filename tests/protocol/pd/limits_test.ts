@@ -18,7 +18,7 @@ async function drain(iterable: AsyncIterable<unknown>): Promise<number> {
   return count;
 }
 
-const CALLS: Readonly<Record<string, Call>> = {
+const READ_FIRST_CALLS: Readonly<Record<string, Call>> = {
   "timestamp": (pd, options) => pd.timestamp(options),
   "minTimestamp": (pd, options) => pd.minTimestamp(options),
   "externalTimestamp": (pd, options) => pd.externalTimestamp(options),
@@ -57,7 +57,7 @@ const WRITES: Readonly<Record<string, Call>> = {
   "config.store": (pd, options) => pd.config.store("/global/config", [{ name: "a" }], options),
 };
 
-const ALL_CALLS = { ...CALLS, ...WRITES };
+const ALL_CALLS = { ...READ_FIRST_CALLS, ...WRITES };
 
 for (const [name, call] of Object.entries(ALL_CALLS)) {
   test(`${name}() fails within its timeout if PD is unreachable`, async () => {

@@ -140,8 +140,8 @@ test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] region and split keys are enc
       regionIds: [9n],
     });
     const call = { deadline: Deadline.never(clock), scatter: true };
-    const scattered = await clock.run(view.meta().splitRegions([userKey], call));
-    assert.deepEqual(scattered, { finishedPercentage: 50, regionIds: [9n] });
+    const splitResult = await clock.run(view.meta().splitRegions([userKey], call));
+    assert.deepEqual(splitResult, { finishedPercentage: 50, regionIds: [9n] });
     assert.deepEqual(sentSplitKeys, [encodedKey, encodedKey]);
   }
   await pd.close();
@@ -174,11 +174,11 @@ test("[PD-052] regions() paginates across gaps and stops when the consumer exits
   const records = splitRegions(["b", "d", "f", "h"]).filter((_, index) => index !== 2);
   cluster.on["ScanRegions"] = ({ request: { startKey, endKey, limit } }) => {
     const before = (a: Uint8Array, b: Uint8Array) => compareBytes(a, b) < 0;
-    const hits = records.filter(({ region }) => {
+    const matchingRecords = records.filter(({ region }) => {
       const { startKey: start, endKey: end } = region as { startKey: Uint8Array; endKey: Uint8Array };
       return (end.length === 0 || before(startKey, end)) && (endKey.length === 0 || before(start, endKey));
     });
-    return { regions: hits.slice(0, limit) };
+    return { regions: matchingRecords.slice(0, limit) };
   };
   const ids = async (range: Parameters<typeof pd.regions>[0], pageSize: number) => {
     const result: bigint[] = [];

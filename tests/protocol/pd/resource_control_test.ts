@@ -81,14 +81,14 @@ test("[RC-003] [RC-004] [RC-006] raw reads and writes are reported to PD as the 
     await clock.advance(30_000);
     const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
     const { readUnits, writeUnits, ...counts } = group?.consumption ?? assert.fail("no consumption");
-    const others = { otherZoneBytes: 0, version2Units: 0 };
+    const otherUnits = { otherZoneBytes: 0, version2Units: 0 };
     assert.deepEqual(counts, {
       readBytes: 1_021,
       writeBytes: 1_024,
       cpuMs: 0,
       reads: 1,
       writes: 1,
-      ...others,
+      ...otherUnits,
     });
     // Write: 1 base + 0.7 per batch + 1 per KiB. Read: 1/8 base + 0.7 * 1/2 per batch + 1 per 64 KiB.
     assert.equal(writeUnits.toFixed(6), "2.700000");

@@ -90,12 +90,12 @@ test("[PD-014] [PD-015] [PD-030] the client fetches timestamps directly from the
 test("[PD-015] a TSO request waits for a primary election, and succeeds while the PD leader is down", () =>
   withServices(async ({ clock, cluster, nextTimestamp, tsoRequests }) => {
     for (let i = 0; i < 4; i++) await nextTimestamp();
-    const stopped = cluster.services.stop("tso-1", { electionMs: 3_000 });
+    const stopPromise = cluster.services.stop("tso-1", { electionMs: 3_000 });
     const before = clock.now();
     await nextTimestamp();
     const waitedMs = clock.now() - before;
     assert.ok(waitedMs >= 3_000 && waitedMs <= 3_500, `${waitedMs} ms`);
-    await stopped;
+    await stopPromise;
     await clock.advance(10_000);
     await nextTimestamp();
     await cluster.stopPd(cluster.pdLeader ?? "");
@@ -213,11 +213,11 @@ test("[PD-015] a keyspace gets timestamps from its keyspace group across splits,
     await nextTimestamp();
     assert.deepEqual(tsoRequests(), { "tso-3": 1 });
 
-    const merged = cluster.services.mergeGroup(groupId, { mergeMs: 2_000 });
+    const mergePromise = cluster.services.mergeGroup(groupId, { mergeMs: 2_000 });
     const before = clock.now();
     await nextTimestamp();
     assert.ok(clock.now() - before >= 2_000);
-    await merged;
+    await mergePromise;
     tsoRequests();
     await nextTimestamp();
     assert.deepEqual(tsoRequests(), { "tso-1": 1 });

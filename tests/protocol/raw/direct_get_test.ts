@@ -10,7 +10,7 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 type Scenario = (client: Client, cluster: Playground) => Promise<unknown>;
 
 /** Returns the result or error of a scenario, with its attempts and virtual duration. */
-async function outcomeOf(scenario: Scenario, options: object): Promise<Record<string, unknown>> {
+async function runScenario(scenario: Scenario, options: object): Promise<Record<string, unknown>> {
   const clock = new ManualClock(0);
   const run = async () => {
     await using cluster = await Playground.start({ clock, seed: 1, stores: 3, dataMode: "raw" });
@@ -74,8 +74,8 @@ const SCENARIOS: Record<string, [expected: object, Scenario]> = {
 
 for (const [name, [expected, scenario]] of Object.entries(SCENARIOS)) {
   test(`the fast and general paths of raw.get() behave the same for ${name}`, async () => {
-    const fastPathOutcome = await outcomeOf(scenario, {});
+    const fastPathOutcome = await runScenario(scenario, {});
     assert.deepEqual(fastPathOutcome, { ...fastPathOutcome, ...expected });
-    assert.deepEqual(fastPathOutcome, await outcomeOf(scenario, { observe: () => {} }));
+    assert.deepEqual(fastPathOutcome, await runScenario(scenario, { observe: () => {} }));
   });
 }

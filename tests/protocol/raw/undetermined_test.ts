@@ -69,7 +69,7 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
     const counter = client.raw.sub("n/", { key: codec.utf8, value: codec.uint64 }).atomic();
     cluster.faults.add({ method: "RawCompareAndSwap", probability: 0.3 }, regionError({ isExecuted: true }));
     let acknowledgedCount = 0n;
-    let undetermined = 0n;
+    let undeterminedCount = 0n;
     await fixture.clock.run(Promise.all(Array.from({ length: 8 }, async () => {
       for (let round = 0; round < 20; round++) {
         const before = await counter.get("k");
@@ -78,14 +78,14 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
           if ((await counter.compareAndSwap("k", swap)).swapped) acknowledgedCount++;
         } catch (error) {
           hasKind("undetermined")(error);
-          undetermined++;
+          undeterminedCount++;
         }
       }
     })));
     const value = await fixture.clock.run(counter.get("k")) ?? 0n;
     assert.ok(
-      undetermined > 0n && acknowledgedCount <= value && value <= acknowledgedCount + undetermined,
-      `${acknowledgedCount} ${undetermined} ${value}`,
+      undeterminedCount > 0n && acknowledgedCount <= value && value <= acknowledgedCount + undeterminedCount,
+      `${acknowledgedCount} ${undeterminedCount} ${value}`,
     );
   });
 

@@ -22,14 +22,14 @@ const KEYS = ["a", "c", "d", "f", "k", "m", "z"];
 test("[REG-015] a raw checksum sends one request per bucket and equals the checksum without buckets", async () => {
   await withBuckets("raw", async ({ client, cluster, clock }) => {
     await clock.run(client.raw.batchPut(KEYS.map((key) => [key, `of ${key}`] as const)));
-    const byBuckets = await clock.run(client.raw.checksum({ start: "b", end: "n" }));
+    const checksumWithBuckets = await clock.run(client.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 4);
-    assert.equal(byBuckets.totalKeys, 5n);
+    assert.equal(checksumWithBuckets.totalKeys, 5n);
     const other = await clock.run(connect(cluster, { dataMode: "raw" }));
     await cluster.splitBuckets("a", []);
     const checksumWithoutBuckets = await clock.run(other.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 6);
-    assert.deepEqual(checksumWithoutBuckets, byBuckets);
+    assert.deepEqual(checksumWithoutBuckets, checksumWithBuckets);
     await clock.run(other.close());
   });
 });

@@ -14,7 +14,9 @@ interface Fixture extends VirtualCluster {
   lockKey(key: string): Promise<{ readonly startTs: bigint; release(): Promise<void> }>;
 }
 
-async function start({ seed = 1, ...options }: ConnectOptions & { seed?: number } = {}): Promise<Fixture> {
+async function startFixture(
+  { seed = 1, ...options }: ConnectOptions & { seed?: number } = {},
+): Promise<Fixture> {
   const clock = new ManualClock(1_700_000_000_000);
   const base = await startVirtualCluster({ clock, seed }, { timeoutMs: 4_000, ...options });
   const other = await base.open();
@@ -35,7 +37,7 @@ async function expectError(clock: ManualClock, work: Promise<unknown>): Promise<
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (let seed = 1; seed <= 5; seed++) {
     test(`[TXN-014] five ${mode} writers commit if the lock is released 3 s into a 4 s timeout (seed ${seed})`, async () => {
-      await using fixture = await start({ seed });
+      await using fixture = await startFixture({ seed });
       const { clock, client } = fixture;
       const { release } = await fixture.lockKey("k");
       clock.timer(3_000, () => void release());
@@ -64,7 +66,7 @@ const FAULTS: Readonly<Record<string, readonly [FaultMatch, FaultEffect]>> = {
 
 for (const [name, [match, effect]] of Object.entries(FAULTS)) {
   test(`a write succeeds if ${name} clears 3 s into a 4 s timeout`, async () => {
-    await using fixture = await start();
+    await using fixture = await startFixture();
     const { clock, client, cluster } = fixture;
     const rule = cluster.faults.add(match, effect);
     clock.timer(3_000, () => rule.remove());
@@ -74,7 +76,7 @@ for (const [name, [match, effect]] of Object.entries(FAULTS)) {
 }
 
 test("a transaction commits if PD restarts 3 s into a 4 s timeout", async () => {
-  await using fixture = await start();
+  await using fixture = await startFixture();
   const { clock, client, cluster } = fixture;
   await cluster.stopPd("pd-1");
   clock.timer(3_000, () => void cluster.startPd("pd-1"));
@@ -82,7 +84,7 @@ test("a transaction commits if PD restarts 3 s into a 4 s timeout", async () => 
 });
 
 test("a commit timeout error includes the blocking transaction's startTs and start time", async () => {
-  await using fixture = await start();
+  await using fixture = await startFixture();
   const { clock, client } = fixture;
   const { startTs, release } = await fixture.lockKey("secret");
   const error = await expectError(clock, client.transaction((txn) => txn.put("secret", "v")));
@@ -100,7 +102,7 @@ test("a commit timeout error includes the blocking transaction's startTs and sta
 
 test("a transaction timeout error includes the blocking lock, and redacts the key unless revealKeys is set", async () => {
   for (const [revealKeys, expectedKey] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
-    await using fixture = await start({ revealKeys });
+    await using fixture = await startFixture({ revealKeys });
     const { clock, client } = fixture;
     const { startTs, release } = await fixture.lockKey("k");
     const error = await expectError(
@@ -118,16 +120,16 @@ test("a transaction timeout error includes the blocking lock, and redacts the ke
 });
 
 test("a timeout error reports a self-deadlock between a transaction and its nested transaction", async () => {
-  await using fixture = await start();
+  await using fixture = await startFixture();
   const { clock, client } = fixture;
   let innerStartTs = 0n;
   const error = await expectError(
     clock,
     client.transaction(async (txn) => {
       await txn.getForUpdate("k");
-      await client.transaction(async (nested) => {
-        innerStartTs = nested.startTs;
-        await nested.getForUpdate("k");
+      await client.transaction(async (nestedTxn) => {
+        innerStartTs = nestedTxn.startTs;
+        await nestedTxn.getForUpdate("k");
       }, { mode: "pessimistic" });
     }, { mode: "pessimistic" }),
   );
@@ -141,7 +143,7 @@ test("a timeout error reports a self-deadlock between a transaction and its nest
 });
 
 test("a nested commit blocked by the outer transaction's lock times out with the outer startTs in the error", async () => {
-  await using fixture = await start();
+  await using fixture = await startFixture();
   const { clock, client } = fixture;
   let outerStartTs = 0n;
   const error = await expectError(
@@ -149,14 +151,14 @@ test("a nested commit blocked by the outer transaction's lock times out with the
     client.transaction(async (txn) => {
       outerStartTs = txn.startTs;
       await txn.getForUpdate("k");
-      await client.transaction((nested) => nested.put("k", "v"));
+      await client.transaction((nestedTxn) => nestedTxn.put("k", "v"));
     }, { mode: "pessimistic" }),
   );
   assert.match(error.message, new RegExp(`locked by transaction ${outerStartTs} `));
 });
 
 test("a transaction timeout error reports the pending call or callback", async () => {
-  await using fixture = await start();
+  await using fixture = await startFixture();
   const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "KvGet" }, fault.dropRequest());
   const getTimeoutError = await expectError(
@@ -178,7 +180,7 @@ test("a transaction timeout error reports the pending call or callback", async (
 });
 
 test("[REG-059] [BO-007] a request timeout error includes the last retryable error", async () => {
-  await using fixture = await start();
+  await using fixture = await startFixture();
   const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "RawGet", times: 2 }, fault.serverIsBusy({ reason: "compaction" }));
   cluster.faults.add({ method: "RawGet" }, fault.dropRequest());

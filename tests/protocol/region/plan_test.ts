@@ -19,12 +19,12 @@ interface Fixture extends AsyncDisposable {
 
 async function start(options: PlaygroundOptions = {}, client: ConnectOptions = {}): Promise<Fixture> {
   const cluster = await Playground.start({ stores: 3, ...options });
-  const connected = await connect(cluster, client);
+  const connectedClient = await connect(cluster, client);
   return {
     cluster,
-    client: connected,
+    client: connectedClient,
     async [Symbol.asyncDispose](): Promise<void> {
-      await connected.close();
+      await connectedClient.close();
       await cluster.close();
     },
   };

@@ -27,11 +27,11 @@ test("each command times out at its own deadline, using one shared timer", async
     timeouts.push([key, store.clock.now() - start]);
     assert.deepEqual([error.kind, error.isMaybeExecuted, error.origin], ["timeout", true, "caller"]);
   });
-  const completed = store.get(9, { timeoutMs: 150 });
+  const completedCall = store.get(9, { timeoutMs: 150 });
   await store.settle();
   assert.equal(timers(store), 1);
   store.stream(0).respond(store.stream(0).batches.flat().slice(4));
-  assert.equal(await completed, 9);
+  assert.equal(await completedCall, 9);
   await store.clock.run(Promise.all(calls));
   assert.deepEqual(timeouts, [[1, 100], [3, 100], [2, 200], [0, 300]]);
   assert.equal(timers(store), 0);

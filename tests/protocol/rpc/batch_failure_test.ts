@@ -232,11 +232,11 @@ test("an unimplemented command does not fail the other commands in its batch, an
   await store.settle();
   store.stream(0).respond(store.stream(0).batches.flat());
   await first;
-  const others = [store.send("RawPut", PAIR), store.get(2)];
+  const otherCalls = [store.send("RawPut", PAIR), store.get(2)];
   const unimplementedCall = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
   await store.settle();
   store.stream(0).end(UNKNOWN_COMMAND);
-  await Promise.all(others);
+  await Promise.all(otherCalls);
   const error = await unimplementedCall;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["unsupported", false]);
   assert.equal(store.client.stats()[0]?.isBatching, true);
@@ -267,11 +267,11 @@ test("if UNIMPLEMENTED ends the stream, a non-idempotent command is resent only 
       deadline: Deadline.after(store.clock, 1000),
     });
   };
-  const nonIdempotent = rpcError(sendNonIdempotent());
+  const nonIdempotentCall = rpcError(sendNonIdempotent());
   const unimplementedCall = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
   await store.settle();
   store.stream(0).end(UNKNOWN_COMMAND);
-  const error = await nonIdempotent;
+  const error = await nonIdempotentCall;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", true]);
   assert.equal((await unimplementedCall).kind, "unsupported");
   const soleCall = sendNonIdempotent();
@@ -284,14 +284,14 @@ test("a non-idempotent command is undetermined if a timed-out command may have c
   const store = new ScriptedStore({ unary: withoutDeletes });
   const command = { ...COMMANDS.RawPut, isIdempotent: false };
   const request = { context: new Uint8Array(), body: command.encode(PAIR), plain: PAIR };
-  const timedOut = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }, { timeoutMs: 50 }));
-  const nonIdempotent = rpcError(store.client.call({ address: ADDRESS }, command, request, {
+  const timedOutCall = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }, { timeoutMs: 50 }));
+  const nonIdempotentCall = rpcError(store.client.call({ address: ADDRESS }, command, request, {
     deadline: Deadline.after(store.clock, 1000),
   }));
   await store.clock.advance(60);
-  assert.equal((await timedOut).kind, "timeout");
+  assert.equal((await timedOutCall).kind, "timeout");
   store.stream(0).end(UNKNOWN_COMMAND);
-  const error = await nonIdempotent;
+  const error = await nonIdempotentCall;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", true]);
   assert.equal(store.unaryCalls.length, 0);
 });
@@ -313,10 +313,10 @@ test("an oversized response fails its command and leaves batching enabled", asyn
 
 test("an oversized response to a timed-out command does not affect other commands", async () => {
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
-  const timedOut = rpcError(store.send("RawGet", { key: new Uint8Array(200) }, { timeoutMs: 50 }));
+  const timedOutCall = rpcError(store.send("RawGet", { key: new Uint8Array(200) }, { timeoutMs: 50 }));
   const call = store.get(1);
   await store.clock.advance(60);
-  assert.equal((await timedOut).kind, "timeout");
+  assert.equal((await timedOutCall).kind, "timeout");
   const stream = store.stream(0);
   stream.respond(stream.batches.flat().slice(0, 1));
   stream.respond(stream.batches.flat().slice(1));

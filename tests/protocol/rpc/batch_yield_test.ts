@@ -137,7 +137,7 @@ test("a large batch stops sending soon after an abort", async () => {
     sent.length = 0;
     const controller = new AbortController();
     const batch = raw.batchGet(KEYS, { signal: controller.signal });
-    for (let turn = 0; turn < turnsBeforeAbort; turn++) await nextTurn();
+    for (let tick = 0; tick < turnsBeforeAbort; tick++) await nextTurn();
     controller.abort(reason);
     await assert.rejects(batch, (error) => error === reason);
     assert.ok(sent.length < 20, `${sent.length} requests were sent`);

@@ -40,8 +40,8 @@ const VERSION_CASES = [
 
 for (const [versions, isRegionWide] of VERSION_CASES) {
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const form = isRegionWide ? "for the whole region" : "by key";
-    test(`${mode} writers roll back abandoned pessimistic locks ${form} on stores "${versions}"`, async () => {
+    const titleSuffix = isRegionWide ? "for the whole region" : "by key";
+    test(`${mode} writers roll back abandoned pessimistic locks ${titleSuffix} on stores "${versions}"`, async () => {
       await using fixture = await start(versions);
       const { clock, cluster } = fixture;
       let isCrashed = false;

@@ -266,8 +266,8 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
       () => void txn.scan({}),
       () => txn.sub("p").put("k", "v"),
     ];
-    for (const use of syncCalls) assert.match(throwsKind(use, "misuse").message, messagePattern);
-    const later: (() => Promise<unknown>)[] = [
+    for (const call of syncCalls) assert.match(throwsKind(call, "misuse").message, messagePattern);
+    const asyncCalls: (() => Promise<unknown>)[] = [
       () => txn.get("k"),
       () => txn.has("k"),
       () => txn.batchGet(["k"]),
@@ -277,15 +277,15 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
       () => txn.batchGetForUpdate(["k"]),
       () => txn.statement(() => {}),
     ];
-    for (const use of later) {
-      await assert.rejects(run(use()), (error) => {
+    for (const call of asyncCalls) {
+      await assert.rejects(run(call()), (error) => {
         assert.ok(TikvError.is(error) && error.kind === "misuse");
         assert.match(error.message, messagePattern);
         return true;
       });
     }
-    const opposite: Promise<unknown> = state === "committed" ? txn.rollback() : txn.commit();
-    await assert.rejects(run(opposite), { kind: "misuse" });
+    const oppositeCall: Promise<unknown> = state === "committed" ? txn.rollback() : txn.commit();
+    await assert.rejects(run(oppositeCall), { kind: "misuse" });
     await txn[Symbol.asyncDispose]();
     assert.equal(txn.state, state);
   }
@@ -364,12 +364,12 @@ test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects a
     txn.put("new", "x");
     txn.rollbackTo(savepoint);
     assert.equal(txn.keyCount, 1);
-    const later = txn.savepoint();
+    const asyncCalls = txn.savepoint();
     txn.put("k", "v3");
     txn.rollbackTo(savepoint);
     txn.put("k", "v4");
     txn.rollbackTo(savepoint);
-    if (later !== savepoint) throwsKind(() => txn.rollbackTo(later), "misuse");
+    if (asyncCalls !== savepoint) throwsKind(() => txn.rollbackTo(asyncCalls), "misuse");
     throwsKind(() => other.rollbackTo(savepoint), "misuse");
   }));
   await run(other.rollback());

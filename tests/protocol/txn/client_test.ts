@@ -63,7 +63,7 @@ test("[TXN-002] close() waits for secondary commits, releases locks and leaks no
   const baselineTimers = clock.pendingTimers;
   const client = await clock.run(connect(cluster));
   await clock.run(client.transaction((txn) => txn.put("a", "0")));
-  using _slow = cluster.faults.add({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(700));
+  using _delayRule = cluster.faults.add({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(700));
   const openTxn = await clock.run(client.begin({ mode: "pessimistic" }));
   await clock.run(openTxn.lock(["held"]));
   await clock.run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "1")), { commit: "2pc" }));
@@ -85,7 +85,7 @@ test("[TXN-002] a commit in flight during close() reports an outcome that is con
   const { cluster, clock, run } = fixture;
   for (const delayMs of [100, 10_000]) {
     const client = await fixture.open();
-    using _slow = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(delayMs));
+    using _delayRule = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(delayMs));
     const txn = await run(client.begin());
     txn.put(`k${delayMs}`, "v");
     const outcome = txn.commit().then(() => "committed", (error) => error.kind);
@@ -93,7 +93,7 @@ test("[TXN-002] a commit in flight during close() reports an outcome that is con
     await run(client.close());
     const end = await run(outcome);
     assert.ok(["committed", "undetermined", "closed"].includes(end), end);
-    _slow.remove();
+    _delayRule.remove();
     await clock.advance(30_000);
     const value = await fixture.valueOf(`k${delayMs}`);
     if (end === "committed") assert.equal(value, "v");
@@ -173,9 +173,9 @@ test("[TXN-006] timestamps convert losslessly to and from physical and logical p
   assert.equal(logicalOf(timestampOf(1n, 0x3ffffn)), 262_143);
   assert.equal(new Date(physicalMsOf(ts)).getTime(), ms);
   // The timestamp of one hour earlier, with a logical part of 0.
-  const oldest = timestampOf(BigInt(physicalMsOf(ts) - 3_600_000), 0n);
-  assert.equal(physicalMsOf(ts) - physicalMsOf(oldest), 3_600_000);
-  assert.ok(oldest < ts);
+  const oldestTs = timestampOf(BigInt(physicalMsOf(ts) - 3_600_000), 0n);
+  assert.equal(physicalMsOf(ts) - physicalMsOf(oldestTs), 3_600_000);
+  assert.ok(oldestTs < ts);
   assert.equal(physicalMsOf(0x7fff_ffff_ffff_ffffn as Timestamp), 35_184_372_088_831);
 });
 

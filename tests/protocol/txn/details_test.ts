@@ -54,7 +54,7 @@ test("[TXN-042] [OBS-062] TransactionDetails accumulates attempts, backoffs and 
   const other = await fixture.open();
   const holder = await run(other.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
-  using _busy = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(1));
+  using _commitDelay = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(1));
   const commitPromise = client.transaction((txn) => txn.put("k", "again"), { details });
   await fixture.clock.advance(300);
   await run(holder.rollback());
@@ -68,7 +68,7 @@ test("[TXN-042] TransactionDetails records the wait for a local latch as a step"
   await using fixture = await startClientFixture({ localLatches: 16 });
   const { client, cluster, run } = fixture;
   const details = new TransactionDetails();
-  using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(40));
+  using _prewriteDelay = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(40));
   const [firstTxn, secondTxn] = [await run(client.begin({ details })), await run(client.begin({ details }))];
   firstTxn.put("k", "1");
   secondTxn.put("k", "2");

@@ -30,13 +30,13 @@ test("[TXN-160] the outcome of a transaction below the safe point is unknown, no
     const { client, cluster, run } = fixture;
     const txn = await run(client.begin({ commit: "2pc" }));
     txn.put("k", "1");
-    using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropResponse());
+    using _dropRule = cluster.faults.add({ method: "KvCommit" }, fault.dropResponse());
     const error = await run(txn.commit({ timeoutMs: 3_000 })).then(
       () => assert.fail("the commit succeeded"),
       (reason) => reason as UndeterminedError,
     );
     assert.equal(error.kind, "undetermined");
-    _lost.remove();
+    _dropRule.remove();
     await run(client.transaction((other) => other.put("k", "2")));
     if (isCollected) await advanceSafePoints(fixture);
     // A client without a cached safe point, as after a restart.
@@ -60,15 +60,15 @@ test("[TXN-160] outcome() uses the cached safe point while PD is unreachable", a
   await run(client.transaction((txn) => txn.put("k", "1")));
   const startTs = await run(client.pd.timestamp());
   using _outage = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   assert.deepEqual(await run(client.locks.outcome({ startTs, primary: "k" })), { state: "rolled-back" });
-  assert.ok(clock.now() - beganAt <= 1_100);
+  assert.ok(clock.now() - startedAt <= 1_100);
 });
 
 test("[TXN-160] resolve() returns the outcome of a recent transaction even without a safe point", async () => {
   await using fixture = await startClientFixture();
   const { cluster, run, clock } = fixture;
-  using _silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  using _dropRule = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   const client = await fixture.open();
   const txn = await run(client.begin({ commit: "2pc" }));
   txn.put("k", "1");
@@ -79,9 +79,9 @@ test("[TXN-160] resolve() returns the outcome of a recent transaction even witho
   );
   assert.equal(error.kind, "undetermined");
   dropRule.remove();
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   assert.deepEqual(await run(error.resolve()), { state: "rolled-back" });
-  assert.ok(clock.now() - beganAt <= 2_100);
+  assert.ok(clock.now() - startedAt <= 2_100);
 });
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -147,9 +147,9 @@ test("[KV-005] [TXN-012] a long transaction commits with the cached safe point w
   await clock.advance(2_000);
   using outage = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   txn.put("k", "1");
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   await run(txn.commit());
-  assert.ok(clock.now() - beganAt <= 1_100);
+  assert.ok(clock.now() - startedAt <= 1_100);
   outage.remove();
   assert.equal(await fixture.valueOf("k"), "1");
 });
@@ -158,9 +158,9 @@ test("[TXN-012] a short write-only transaction does not wait for the safe point"
   await using fixture = await startClientFixture();
   const { client, cluster, run, clock } = fixture;
   using outage = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   await run(client.transaction((txn) => txn.put("k", "1")));
-  assert.ok(clock.now() - beganAt < 100);
+  assert.ok(clock.now() - startedAt < 100);
   outage.remove();
   assert.equal(await fixture.valueOf("k"), "1");
 });

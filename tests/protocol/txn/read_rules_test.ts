@@ -15,11 +15,11 @@ import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
 import {
   COMMITTED,
-  FOUND,
+  EMPTY_RESPONSE,
+  GET_RESPONSE,
   keysOf,
   LOCK_TS,
   locked,
-  NOTHING,
   pair,
   READ_TS,
   scriptedFixture,
@@ -30,7 +30,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both are cached", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ body }) => {
     const notFound = text((body as { key: Uint8Array }).key) === "missing";
-    return { ...FOUND, value: bytes(""), notFound };
+    return { ...GET_RESPONSE, value: bytes(""), notFound };
   });
   const reader = await snapshot();
   for (let round = 0; round < 2; round++) {
@@ -45,7 +45,7 @@ test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both ar
 test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried after a split", async () => {
   let isSplit = false;
   const { snapshot, clock, regions } = scriptedFixture((sent) => {
-    if (isSplit) return { ...NOTHING, pairs: keysOf(sent).map((key) => pair(key)) };
+    if (isSplit) return { ...EMPTY_RESPONSE, pairs: keysOf(sent).map((key) => pair(key)) };
     isSplit = true;
     regions.splitAt(["m"]);
     return STALE;
@@ -54,34 +54,34 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried a
   const result = await clock.run(reader.batchGet(["a", "z"]));
   assert.deepEqual([...result.keys()].map(text), ["a", "z"]);
   assert.deepEqual(regions.sent.map(keysOf), [["a", "z"], ["a"], ["z"]]);
-  const limits = regions.optionsOf.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs);
+  const limits = regions.sentOptions.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs);
   assert.deepEqual(limits, [50, undefined, undefined]);
 });
 
 test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not to its retries", async () => {
   const { snapshot, clock, regions } = scriptedFixture((_, round) => {
     if (round === 1) return STALE;
-    return { ...NOTHING, pairs: round === 2 ? [pair("a"), pair("b")] : [pair("c")] };
+    return { ...EMPTY_RESPONSE, pairs: round === 2 ? [pair("a"), pair("b")] : [pair("c")] };
   });
   const reader = await snapshot({ firstAttemptTimeoutMs: 50 });
   const keys = await clock.run(reader.scanKeys({}, { batchSize: 2 }).toArray());
   assert.deepEqual(keys.map(text), ["a", "b", "c"]);
-  const limits = regions.optionsOf.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs);
+  const limits = regions.sentOptions.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs);
   assert.deepEqual(limits, [50, undefined, 50]);
 });
 
 test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored by the next', async () => {
   const other = LOCK_TS + 1n;
-  const aliveStatus = { ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction };
+  const aliveStatus = { ...EMPTY_RESPONSE, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction };
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return aliveStatus;
-    if (round === 1) return { ...FOUND, error: locked("k") };
-    return round === 3 ? { ...FOUND, error: locked("k", { lockVersion: other }) } : FOUND;
+    if (round === 1) return { ...GET_RESPONSE, error: locked("k") };
+    return round === 3 ? { ...GET_RESPONSE, error: locked("k", { lockVersion: other }) } : GET_RESPONSE;
   });
   const latest = await snapshot({ ts: "latest" });
   await clock.run(latest.get("k"));
   await clock.run(latest.get("k"));
-  const contexts = regions.optionsOfAll("KvGet").map(({ context }) => context?.resolvedLocks);
+  const contexts = regions.optionsSentTo("KvGet").map(({ context }) => context?.resolvedLocks);
   assert.deepEqual(contexts, [undefined, undefined, [other], undefined]);
   // Only the first lock's status is checked.
   assert.equal(regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 1);
@@ -106,14 +106,14 @@ test("ResolvedLockSet keeps the initial committed_locks when it adds resolved lo
 });
 
 test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens or at its first read", async () => {
-  const { snapshot, clock, timestamps, regions } = scriptedFixture(() => FOUND);
-  const future = timestampOf(START_MS + 10_000n, 0n);
-  await assert.rejects(snapshot({ ts: future }), RangeError);
+  const { snapshot, clock, timestamps, regions } = scriptedFixture(() => GET_RESPONSE);
+  const futureTs = timestampOf(START_MS + 10_000n, 0n);
+  await assert.rejects(snapshot({ ts: futureTs }), RangeError);
   assert.equal(timestamps.requests, 1);
   const currentSnapshot = await snapshot();
   // A timestamp below the last cached timestamp needs no TSO request.
   assert.equal(timestamps.requests, 1);
-  const futureSnapshot = currentSnapshot.at(future);
+  const futureSnapshot = currentSnapshot.at(futureTs);
   await assert.rejects(clock.run(futureSnapshot.get("k")), RangeError);
   await assert.rejects(clock.run(futureSnapshot.batchGet(["k"])), RangeError);
   await assert.rejects(clock.run(futureSnapshot.scan({}).toArray()), RangeError);
@@ -128,7 +128,7 @@ test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens
 });
 
 test("[TXN-010] [ORA-009] concurrent reads share one TSO request to validate their timestamp", async () => {
-  const { snapshot, clock, timestamps } = scriptedFixture(() => FOUND);
+  const { snapshot, clock, timestamps } = scriptedFixture(() => GET_RESPONSE);
   const reader = await snapshot();
   await clock.run(Promise.all(["a", "b", "c"].map((key) => reader.get(key))));
   assert.equal(timestamps.requests, 1);
@@ -139,10 +139,10 @@ test("[TXN-010] [ORA-009] concurrent reads share one TSO request to validate the
 test("[TXN-154] ReadDetails counts a backoff once, regardless of the number of requests", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") {
-      return { ...NOTHING, lockTtl: 40n, commitVersion: 0n, action: Action.NoAction };
+      return { ...EMPTY_RESPONSE, lockTtl: 40n, commitVersion: 0n, action: Action.NoAction };
     }
-    if (round === 1) return { ...NOTHING, error: locked("b"), pairs: [] };
-    return round === 3 ? STALE : { ...NOTHING, pairs: [pair("a")] };
+    if (round === 1) return { ...EMPTY_RESPONSE, error: locked("b"), pairs: [] };
+    return round === 3 ? STALE : { ...EMPTY_RESPONSE, pairs: [pair("a")] };
   });
   const details = new ReadDetails();
   const reader = await snapshot({ details });
@@ -169,7 +169,7 @@ test("[TXN-154] ReadDetails sums the stores' exec details and formats them in on
       },
     }),
   );
-  const { snapshot, clock } = scriptedFixture(() => ({ ...FOUND, execDetailsV2Bytes }));
+  const { snapshot, clock } = scriptedFixture(() => ({ ...GET_RESPONSE, execDetailsV2Bytes }));
   const details = new ReadDetails();
   const reader = await snapshot({ details });
   await clock.run(reader.get("a"));
@@ -192,18 +192,20 @@ test("[TXN-149] a transaction committed after the read goes in resolved_locks, n
   const laterCommit = { ...COMMITTED, commitVersion: READ_TS + 1n };
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return laterCommit;
-    return method === "KvGet" && round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
+    return method === "KvGet" && round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
   });
   await clock.run((await snapshot()).get("k"));
-  const [, second] = regions.optionsOfAll("KvGet");
+  const [, second] = regions.optionsSentTo("KvGet");
   assert.deepEqual([second?.context?.resolvedLocks, second?.context?.committedLocks], [[LOCK_TS], []]);
 });
 
 test("[TXN-149] getVersioned() sets need_commit_ts and resolves a committed lock before it retries", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    if (method === "KvResolveLock") return NOTHING;
-    return round === 1 ? { ...FOUND, error: locked("k") } : { ...FOUND, commitTs: LOCK_TS + 1n };
+    if (method === "KvResolveLock") return EMPTY_RESPONSE;
+    return round === 1
+      ? { ...GET_RESPONSE, error: locked("k") }
+      : { ...GET_RESPONSE, commitTs: LOCK_TS + 1n };
   });
   const result = await clock.run((await snapshot()).getVersioned("k"));
   assert.equal(result?.commitTs, (LOCK_TS + 1n) as Timestamp);
@@ -214,7 +216,7 @@ test("[TXN-149] getVersioned() sets need_commit_ts and resolves a committed lock
 
 test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot carries its context options", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }) =>
-    method === "KvGet" ? FOUND : { ...NOTHING, pairs: [pair("a")] }
+    method === "KvGet" ? GET_RESPONSE : { ...EMPTY_RESPONSE, pairs: [pair("a")] }
   );
   const tag = Buffer.from("tag");
   const options = {
@@ -242,14 +244,14 @@ test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot carries its cont
     requestSource: "report",
   };
   assert.deepEqual(regions.sent.map(({ method }) => method), ["KvGet", "KvBatchGet", "KvScan", "KvGet"]);
-  for (const { context } of regions.optionsOf) assert.deepEqual({ ...context }, expected);
+  for (const { context } of regions.sentOptions) assert.deepEqual({ ...context }, expected);
   // Without options the context is undefined, so the cached default is used.
   await clock.run((await snapshot()).get("k"));
-  assert.equal(regions.optionsOf.at(-1)?.context, undefined);
+  assert.equal(regions.sentOptions.at(-1)?.context, undefined);
 });
 
 test("[TXN-155] context options of the wrong type are rejected", async () => {
-  const { snapshot } = scriptedFixture(() => FOUND);
+  const { snapshot } = scriptedFixture(() => GET_RESPONSE);
   for (
     const invalidOptions of [{ resourceGroupTag: "tag" }, { requestSource: 5 }, { resourceGroup: {} }, {
       taskId: 1,
@@ -262,7 +264,7 @@ test("[TXN-155] context options of the wrong type are rejected", async () => {
 test("[TXN-154] ReadDetails counts attempts that fail or get a region error", async () => {
   const { snapshot, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvBatchGet") throw new TikvError("connection", "unreachable");
-    return round === 1 ? STALE : FOUND;
+    return round === 1 ? STALE : GET_RESPONSE;
   });
   const details = new ReadDetails();
   const reader = await snapshot({ details });
@@ -278,7 +280,7 @@ test("[TXN-163] the locks of several transactions are resolved concurrently", as
     if (method === "KvCheckTxnStatus") return COMMITTED;
     maxInFlight = Math.max(maxInFlight, fixture.regions.inFlight);
     await operation.deadline.sleep(10, "resolve the lock");
-    return NOTHING;
+    return EMPTY_RESPONSE;
   });
   const locks = Array.from({ length: 8 }, (_, index) => {
     const { locked: lock } = locked(`k${index}`, { lockVersion: LOCK_TS - BigInt(index) });

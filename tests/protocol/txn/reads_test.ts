@@ -10,11 +10,11 @@ import type { Timestamp } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
 import {
   COMMITTED,
-  FOUND,
+  EMPTY_RESPONSE,
+  GET_RESPONSE,
   keysOf,
   LOCK_TS,
   locked,
-  NOTHING,
   pair,
   READ_TS,
   scriptedFixture,
@@ -24,36 +24,36 @@ import { hasKind } from "../../helpers/error_kind.ts";
 test("[TXN-149] a read retried after resolving a committed lock sends committed_locks", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
-    return NOTHING;
+    if (method === "KvGet") return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
+    return EMPTY_RESPONSE;
   });
   const reader = await snapshot();
   assert.equal(text(await clock.run(reader.get("k")) ?? bytes("")), "v");
-  const gets = regions.optionsOfAll("KvGet");
+  const gets = regions.optionsSentTo("KvGet");
   assert.deepEqual(gets.map(({ context }) => context?.committedLocks), [undefined, [LOCK_TS]]);
 });
 
 test("[T-49] [T-50] at() does not inherit the resolved locks of another timestamp", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
-    return NOTHING;
+    if (method === "KvGet") return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
+    return EMPTY_RESPONSE;
   });
   const reader = await snapshot();
   await clock.run(reader.get("k"));
   await clock.run(reader.at((READ_TS - 100n) as Timestamp).get("k"));
-  assert.equal(regions.optionsOfAll("KvGet").at(-1)?.context, undefined);
+  assert.equal(regions.optionsSentTo("KvGet").at(-1)?.context, undefined);
 });
 
 test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, and one key after a pair-level lock", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method, body }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    if (method !== "KvBatchGet") return NOTHING;
+    if (method !== "KvBatchGet") return EMPTY_RESPONSE;
     const keys = (body as { keys: Uint8Array[] }).keys.map(text);
-    if (round === 1) return { ...NOTHING, error: locked("a"), pairs: [pair("a")] };
+    if (round === 1) return { ...EMPTY_RESPONSE, error: locked("a"), pairs: [pair("a")] };
     const isFirst = keys.length === 3;
     return {
-      ...NOTHING,
+      ...EMPTY_RESPONSE,
       pairs: keys.map((key) => pair(key, isFirst && key === "b" ? locked("b") : undefined)),
     };
   });
@@ -67,9 +67,9 @@ test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, 
 test("[T-54] [TXN-146] a scan resolves a response-level lock and retries the same page", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    if (method !== "KvScan") return NOTHING;
-    return round === 1 ? { ...NOTHING, error: locked("b"), pairs: [pair("a")] } : {
-      ...NOTHING,
+    if (method !== "KvScan") return EMPTY_RESPONSE;
+    return round === 1 ? { ...EMPTY_RESPONSE, error: locked("b"), pairs: [pair("a")] } : {
+      ...EMPTY_RESPONSE,
       pairs: [pair("a"), pair("b")],
     };
   });
@@ -83,21 +83,21 @@ test("[T-54] [TXN-146] a scan resolves a response-level lock and retries the sam
 test("[TXN-146] a pair with an error other than a lock fails the scan", async () => {
   const abortError = create(KeyErrorSchema, { abort: "engine is broken" });
   const { snapshot, clock } = scriptedFixture(() => ({
-    ...NOTHING,
+    ...EMPTY_RESPONSE,
     pairs: [pair("a"), pair("b", abortError)],
   }));
   await assert.rejects(clock.run((await snapshot()).scan({}).toArray()), hasKind("server"));
 });
 
 test("[T-58] [TXN-145] getVersioned() is unsupported if the store returns no commitTs", async () => {
-  const { snapshot, clock } = scriptedFixture(() => FOUND);
+  const { snapshot, clock } = scriptedFixture(() => GET_RESPONSE);
   await assert.rejects(clock.run((await snapshot()).getVersioned("k")), hasKind("unsupported"));
 });
 
 test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a lock", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    return method === "KvGet" && round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
+    return method === "KvGet" && round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
   });
   const reader = await snapshot({
     firstAttemptTimeoutMs: 50,
@@ -106,7 +106,7 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a
     fillCache: false,
   });
   await clock.run(reader.get("k"));
-  const gets = regions.optionsOfAll("KvGet");
+  const gets = regions.optionsSentTo("KvGet");
   assert.deepEqual(gets.map(({ firstAttemptTimeoutMs }) => firstAttemptTimeoutMs), [50, undefined]);
   const { priority, taskId, notFillCache } = gets[0]?.context ?? {};
   assert.deepEqual([priority, taskId, notFillCache], [2, 7n, true]);
@@ -115,23 +115,23 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a
 test("[TXN-141] a read backs off and times out if the store keeps returning the same lock", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }) =>
     method === "KvGet"
-      ? { ...FOUND, error: locked("k") }
+      ? { ...GET_RESPONSE, error: locked("k") }
       : method === "KvCheckTxnStatus"
       ? COMMITTED
-      : NOTHING
+      : EMPTY_RESPONSE
   );
   const readPromise = (await snapshot()).get("k", { timeoutMs: 2_000 });
-  const failed = assert.rejects(readPromise, hasKind("timeout"));
+  const rejection = assert.rejects(readPromise, hasKind("timeout"));
   // The first retries have no backoff and need more event loop turns than one clock step runs.
-  for (let turn = 0; turn < 20; turn++) await clock.advance(0);
-  await clock.run(failed);
+  for (let tick = 0; tick < 20; tick++) await clock.advance(0);
+  await clock.run(rejection);
   assert.ok(regions.sent.length < 100, String(regions.sent.length));
 });
 
 test("[TXN-160] PrimaryMismatch for a prewrite lock is a protocol error", async () => {
   const mismatch = create(KeyErrorSchema, { primaryMismatch: {} });
   const { snapshot, clock } = scriptedFixture(({ method }) =>
-    method === "KvGet" ? { ...FOUND, error: locked("k") } : { ...COMMITTED, error: mismatch }
+    method === "KvGet" ? { ...GET_RESPONSE, error: locked("k") } : { ...COMMITTED, error: mismatch }
   );
   await assert.rejects(clock.run((await snapshot()).get("k")), hasKind("protocol"));
 });
@@ -139,8 +139,8 @@ test("[TXN-160] PrimaryMismatch for a prewrite lock is a protocol error", async 
 test("[TXN-163] CheckTxnStatus is retried after a region error", async () => {
   let isMoved = false;
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
-    if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
-    if (method !== "KvCheckTxnStatus") return NOTHING;
+    if (method === "KvGet") return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
+    if (method !== "KvCheckTxnStatus") return EMPTY_RESPONSE;
     if (isMoved) return COMMITTED;
     isMoved = true;
     return STALE;
@@ -150,11 +150,11 @@ test("[TXN-163] CheckTxnStatus is retried after a region error", async () => {
 });
 
 test("[T-31] [TXN-164] a failed background ResolveLock is a warning, not a read error", async () => {
-  const failed = { ...NOTHING, error: create(KeyErrorSchema, { abort: "no" }) };
+  const rejection = { ...EMPTY_RESPONSE, error: create(KeyErrorSchema, { abort: "no" }) };
   const { snapshot, clock, events } = scriptedFixture(({ method }, round) => {
-    if (method === "KvResolveLock") return failed;
+    if (method === "KvResolveLock") return rejection;
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
+    return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
   });
   await clock.run((await snapshot()).get("k"));
   await clock.advance(0);
@@ -164,7 +164,7 @@ test("[T-31] [TXN-164] a failed background ResolveLock is a warning, not a read 
 test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is unreachable", async () => {
   const { snapshot, clock, timestamps, events } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    return method === "KvGet" && round % 4 === 1 ? { ...FOUND, error: locked("k") } : FOUND;
+    return method === "KvGet" && round % 4 === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
   });
   const reader = await snapshot({ cacheBytes: 0 });
   await clock.run(reader.get("k"));
@@ -176,7 +176,7 @@ test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is 
 });
 
 test("[TXN-012] the safe point is cached and refreshed in the background, and reads block on the refresh once it is too stale", async () => {
-  const { snapshot, clock, safePoint } = scriptedFixture(() => FOUND);
+  const { snapshot, clock, safePoint } = scriptedFixture(() => GET_RESPONSE);
   const reader = await snapshot({ cacheBytes: 0 });
   await clock.run(Promise.all([reader.get("a"), reader.get("b"), reader.get("c")]));
   assert.equal(safePoint.requests, 1);
@@ -199,7 +199,9 @@ test("[TXN-012] the safe point is cached and refreshed in the background, and re
 });
 
 test("[TXN-147] [TXN-146] scans send key_only, sample_step and limit, and a reverse scan sends an upper bound", async () => {
-  const { snapshot, regions, clock } = scriptedFixture(() => ({ ...NOTHING, pairs: [] }), { maxKeyBytes: 4 });
+  const { snapshot, regions, clock } = scriptedFixture(() => ({ ...EMPTY_RESPONSE, pairs: [] }), {
+    maxKeyBytes: 4,
+  });
   const reader = await snapshot();
   await clock.run(reader.scanKeys({ start: "a", end: "c" }, { sampleStep: 10, batchSize: 7 }).toArray());
   await clock.run(reader.scan({}, { reverse: true }).toArray());

@@ -9,40 +9,40 @@ import { checkBeginOptions } from "../../../src/txn/transaction/options.ts";
 import { text } from "../../helpers/fake_store.ts";
 import {
   COMMITTED,
-  FOUND,
+  EMPTY_RESPONSE,
+  GET_RESPONSE,
   LOCK_TS,
   locked,
-  NOTHING,
   pair,
   READ_TS,
   scriptedFixture,
 } from "./scripted_fixture.ts";
 
 const BASE_ROUTE = { isStale: false, labels: new Map(), storeIds: new Set(), busyThresholdMs: 0 };
-const CLIENT = { labels: { zone: "a" } };
+const CLIENT_OPTIONS = { labels: { zone: "a" } };
 const ZONE = new Map([["zone", "a"]]);
 
 async function routeWith(options: SnapshotOptions, client = {}): Promise<ReadRoute | undefined> {
-  const { snapshot, clock, regions } = scriptedFixture(() => FOUND, client);
+  const { snapshot, clock, regions } = scriptedFixture(() => GET_RESPONSE, client);
   const reader = await clock.run(snapshot(options));
   await clock.run(reader.get("k"));
-  return regions.optionsOf[0]?.route;
+  return regions.sentOptions[0]?.route;
 }
 
 test("[TXN-150] replicaRead sets the request's route, and leader reads have none", async () => {
   assert.equal(await routeWith({}), undefined);
-  assert.equal(await routeWith({ replicaRead: "leader" }, CLIENT), undefined);
+  assert.equal(await routeWith({ replicaRead: "leader" }, CLIENT_OPTIONS), undefined);
   for (const mode of ["follower", "mixed", "learner", "prefer-leader"] as const) {
-    assert.deepEqual(await routeWith({ replicaRead: mode }, CLIENT), { ...BASE_ROUTE, mode });
+    assert.deepEqual(await routeWith({ replicaRead: mode }, CLIENT_OPTIONS), { ...BASE_ROUTE, mode });
   }
 });
 
 test('[TXN-150] [TXN-152] [REG-076] [CFG-033] "closest" matches the client\'s labels unless matchLabels overrides them', async () => {
-  const closest = { ...BASE_ROUTE, mode: "mixed", labels: ZONE };
-  assert.deepEqual(await routeWith({ replicaRead: "closest" }, CLIENT), closest);
+  const closestRoute = { ...BASE_ROUTE, mode: "mixed", labels: ZONE };
+  assert.deepEqual(await routeWith({ replicaRead: "closest" }, CLIENT_OPTIONS), closestRoute);
   assert.deepEqual(
-    await routeWith({ replicaRead: "closest", matchLabels: { zone: "b", rack: "1" } }, CLIENT),
-    { ...closest, labels: new Map([["zone", "b"], ["rack", "1"]]) },
+    await routeWith({ replicaRead: "closest", matchLabels: { zone: "b", rack: "1" } }, CLIENT_OPTIONS),
+    { ...closestRoute, labels: new Map([["zone", "b"], ["rack", "1"]]) },
   );
   await assert.rejects(routeWith({ replicaRead: "closest" }), TypeError);
 });
@@ -54,7 +54,7 @@ test("[TXN-152] matchLabels, matchStores and busyThresholdMs are part of the rou
     matchStores: [4n, 5n],
     busyThresholdMs: 50,
   } as const;
-  assert.deepEqual(await routeWith(options, CLIENT), {
+  assert.deepEqual(await routeWith(options, CLIENT_OPTIONS), {
     mode: "follower",
     isStale: false,
     labels: new Map([["zone", "b"]]),
@@ -75,25 +75,25 @@ test("[TXN-150] a replicaRead function receives each request's key count and sel
     return keys > 1 ? "closest" : "leader";
   };
   const { snapshot, clock, regions } = scriptedFixture(
-    ({ method }) => method === "KvGet" ? FOUND : { ...NOTHING, pairs: [pair("a"), pair("b")] },
-    CLIENT,
+    ({ method }) => method === "KvGet" ? GET_RESPONSE : { ...EMPTY_RESPONSE, pairs: [pair("a"), pair("b")] },
+    CLIENT_OPTIONS,
   );
   const reader = await snapshot({ replicaRead, cacheBytes: 0 });
   await clock.run(reader.get("k"));
   await clock.run(reader.batchGet(["a", "b"]));
   await clock.run(reader.scan({}, { batchSize: 7 }).toArray());
   assert.deepEqual(keyCounts, [1, 2, 7]);
-  assert.deepEqual(regions.optionsOf.map(({ route }) => route?.labels.get("zone")), [undefined, "a", "a"]);
+  assert.deepEqual(regions.sentOptions.map(({ route }) => route?.labels.get("zone")), [undefined, "a", "a"]);
 });
 
 test("[TXN-151] stale reads go to the closest replica, or to any if the client has no labels", async () => {
-  const stale = { ...BASE_ROUTE, isStale: true };
-  const mixed = { ...stale, mode: "mixed" };
+  const staleRoute = { ...BASE_ROUTE, isStale: true };
+  const mixedRoute = { ...staleRoute, mode: "mixed" };
   for (const staleOptions of [{ staleMs: 5_000 }, { maxStaleMs: 5_000 }, { ts: READ_TS, staleRead: true }]) {
-    assert.deepEqual(await routeWith(staleOptions), mixed);
-    assert.deepEqual(await routeWith(staleOptions, CLIENT), { ...mixed, labels: ZONE });
-    assert.deepEqual(await routeWith({ ...staleOptions, replicaRead: "follower" }, CLIENT), {
-      ...stale,
+    assert.deepEqual(await routeWith(staleOptions), mixedRoute);
+    assert.deepEqual(await routeWith(staleOptions, CLIENT_OPTIONS), { ...mixedRoute, labels: ZONE });
+    assert.deepEqual(await routeWith({ ...staleOptions, replicaRead: "follower" }, CLIENT_OPTIONS), {
+      ...staleRoute,
       mode: "follower",
     });
     // Leader reads do not need the stale read flag.
@@ -105,64 +105,64 @@ test("[TXN-151] stale reads go to the closest replica, or to any if the client h
 test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without the busy threshold", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus" || method === "KvResolveLock") return COMMITTED;
-    return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
+    return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
   });
   const reader = await snapshot({ staleRead: true, busyThresholdMs: 50, cacheBytes: 0 });
   await clock.run(reader.get("k"));
-  const routes = regions.optionsOfAll("KvGet").map(({ route }) => route);
+  const routes = regions.optionsSentTo("KvGet").map(({ route }) => route);
   assert.deepEqual(routes.map((route) => route?.isStale), [true, undefined]);
   assert.equal(routes[1], undefined);
   // The next read is a stale read again.
   await clock.run(reader.get("k"));
-  assert.equal(regions.optionsOfAll("KvGet")[2]?.route?.isStale, true);
+  assert.equal(regions.optionsSentTo("KvGet")[2]?.route?.isStale, true);
 });
 
 test("[T-56] [TXN-151] a stale batchGet retries its locked keys on the leader", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method !== "KvBatchGet") return COMMITTED;
-    if (round === 1) return { ...NOTHING, pairs: [pair("a"), pair("", locked("b"))] };
-    return { ...NOTHING, pairs: [pair("b")] };
+    if (round === 1) return { ...EMPTY_RESPONSE, pairs: [pair("a"), pair("", locked("b"))] };
+    return { ...EMPTY_RESPONSE, pairs: [pair("b")] };
   });
   const reader = await snapshot({ staleRead: true });
   const values = await clock.run(reader.batchGet(["a", "b"]));
   assert.deepEqual([...values.keys()].map(text), ["a", "b"]);
-  const routes = regions.optionsOfAll("KvBatchGet").map(({ route }) => route?.isStale);
+  const routes = regions.optionsSentTo("KvBatchGet").map(({ route }) => route?.isStale);
   assert.deepEqual(routes, [true, undefined]);
 });
 
 test("[T-56] [TXN-151] a stale scan retries a locked key or page on the leader", async () => {
   for (const isResponseLevelLock of [true, false]) {
     const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
-      if (method === "KvBatchGet") return { ...NOTHING, pairs: [pair("b")] };
+      if (method === "KvBatchGet") return { ...EMPTY_RESPONSE, pairs: [pair("b")] };
       if (method !== "KvScan") return COMMITTED;
-      if (round > 1) return { ...NOTHING, pairs: [pair("a"), pair("b")] };
+      if (round > 1) return { ...EMPTY_RESPONSE, pairs: [pair("a"), pair("b")] };
       return isResponseLevelLock
-        ? { ...NOTHING, error: locked("b"), pairs: [] }
-        : { ...NOTHING, pairs: [pair("a"), pair("", locked("b"))] };
+        ? { ...EMPTY_RESPONSE, error: locked("b"), pairs: [] }
+        : { ...EMPTY_RESPONSE, pairs: [pair("a"), pair("", locked("b"))] };
     });
     const reader = await snapshot({ staleRead: true });
     const keys = await clock.run(reader.scanKeys({}, { limit: 2 }).toArray());
     assert.deepEqual(keys.map(text), ["a", "b"]);
-    const reads = regions.optionsOfAll(isResponseLevelLock ? "KvScan" : "KvBatchGet");
+    const reads = regions.optionsSentTo(isResponseLevelLock ? "KvScan" : "KvBatchGet");
     assert.equal(reads.at(-1)?.route, undefined);
-    assert.equal(regions.optionsOfAll("KvScan")[0]?.route?.isStale, true);
+    assert.equal(regions.optionsSentTo("KvScan")[0]?.route?.isStale, true);
   }
 });
 
 test("[TXN-150] a follower read stays on followers after a lock", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method !== "KvGet") return COMMITTED;
-    return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
+    return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
   });
   await clock.run((await snapshot({ replicaRead: "follower" })).get("k"));
-  assert.deepEqual(regions.optionsOfAll("KvGet").map(({ route }) => route?.mode), ["follower", "follower"]);
+  assert.deepEqual(regions.optionsSentTo("KvGet").map(({ route }) => route?.mode), ["follower", "follower"]);
 });
 
 test("[TXN-151] at() on a stale-read snapshot still uses stale reads, and rejects the maximum timestamp", async () => {
-  const { snapshot, clock, regions } = scriptedFixture(() => FOUND);
+  const { snapshot, clock, regions } = scriptedFixture(() => GET_RESPONSE);
   const reader = await snapshot({ staleRead: true });
   await clock.run(reader.at(LOCK_TS).get("k"));
-  assert.equal(regions.optionsOf[0]?.route?.isStale, true);
+  assert.equal(regions.sentOptions[0]?.route?.isStale, true);
   assert.throws(() => reader.at(0xffff_ffff_ffff_ffffn as typeof LOCK_TS), RangeError);
 });
 
@@ -192,7 +192,7 @@ test("[TXN-150] [TXN-151] [TXN-152] invalid replica and stale read options are r
     [{ staleRead: "yes" }, TypeError],
   ];
   for (const [options, error] of invalidCases) {
-    const { snapshot, clock, regions } = scriptedFixture(() => FOUND);
+    const { snapshot, clock, regions } = scriptedFixture(() => GET_RESPONSE);
     const readPromise = (async () => await (await snapshot(options as SnapshotOptions)).get("k"))();
     await assert.rejects(clock.run(readPromise), error, JSON.stringify(options, (_, v) => `${v}`));
     assert.equal(regions.sent.length, 0);

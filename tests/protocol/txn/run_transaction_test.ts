@@ -38,8 +38,8 @@ test("a write conflict reruns the callback in a new transaction, and calls on th
   assert.deepEqual([first.state, second.state], ["rolled-back", "committed"]);
   assert.equal(first.commitTs, undefined);
   assert.ok((second.commitTs ?? 0n) > second.startTs);
-  for (const use of [() => first.put("a", "b"), () => first.delete("a"), () => first.savepoint()]) {
-    assert.throws(use, (error) => {
+  for (const call of [() => first.put("a", "b"), () => first.delete("a"), () => first.savepoint()]) {
+    assert.throws(call, (error) => {
       assert.ok(TikvError.is(error) && error.kind === "misuse");
       assert.match(error.message, /the transaction was rolled back/);
       return TikvError.is(error.cause) && error.cause.kind === "write-conflict";
@@ -78,7 +78,7 @@ for (const commit of ["auto", "2pc"] as const) {
     await run(client.transaction((txn) => txn.put("a", "old")));
     let runs = 0;
     const method = commit === "2pc" ? "KvCommit" : "KvPrewrite";
-    using _lost = cluster.faults.add({ method }, fault.dropResponse());
+    using _dropRule = cluster.faults.add({ method }, fault.dropResponse());
     const txnPromise = client.transaction((txn) => {
       runs++;
       txn.put("a", "new");
@@ -87,7 +87,7 @@ for (const commit of ["auto", "2pc"] as const) {
     const error: unknown = await run(txnPromise).catch((thrown) => thrown);
     assert.ok(error instanceof UndeterminedError, String(error));
     assert.equal(runs, 1);
-    _lost.remove();
+    _dropRule.remove();
     const outcome = await run(error.resolve({ timeoutMs: 60_000 }));
     assert.equal(outcome.state, "committed");
     assert.equal(await fixture.valueOf("a"), "new");
@@ -262,7 +262,7 @@ test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock,
   };
   for (const [phase, body] of Object.entries(bodies)) {
     const controller = new AbortController();
-    using _slow = cluster.faults.add({ method: ["KvGet", "KvPessimisticLock"] }, fault.delay(50));
+    using _delayRule = cluster.faults.add({ method: ["KvGet", "KvPessimisticLock"] }, fault.delay(50));
     const unhandled = await unhandledDuring(async () => {
       const txnPromise = client.transaction(async (txn) => {
         await txn.lock(["a"]);
@@ -290,11 +290,11 @@ test("[TXN-002] close() during the callback rejects with a closed error and rele
       txn.put("a", "1");
       await new Promise(() => {});
     }, { mode: "pessimistic" });
-    const failed = assert.rejects(txnPromise, hasKind("closed"));
+    const rejection = assert.rejects(txnPromise, hasKind("closed"));
     await clock.advance(1_000);
     assert.equal((await fixture.lockedKeys()).length, 2);
     await run(client.close());
-    await run(failed);
+    await run(rejection);
   });
   assert.deepEqual(unhandled, []);
   assert.equal(handle?.state, "rolled-back");

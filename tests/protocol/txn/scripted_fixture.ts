@@ -27,12 +27,12 @@ import { FakeRegions, type SentRequest } from "../../helpers/fake_regions.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
 
 /** Also records the options of each request. */
-export class Regions extends FakeRegions {
+export class RecordingRegions extends FakeRegions {
   /** In the order of `sent`. */
-  readonly optionsOf: RegionRequest<unknown, unknown>["options"][] = [];
+  readonly sentOptions: RegionRequest<unknown, unknown>["options"][] = [];
 
-  optionsOfAll(method: string): RegionRequest<unknown, unknown>["options"][] {
-    return this.optionsOf.filter((_, index) => this.sent[index]?.method === method);
+  optionsSentTo(method: string): RegionRequest<unknown, unknown>["options"][] {
+    return this.sentOptions.filter((_, index) => this.sent[index]?.method === method);
   }
 
   override send<I, O>(
@@ -40,7 +40,7 @@ export class Regions extends FakeRegions {
     request: RegionRequest<I, O>,
     operation: Operation,
   ): Promise<O | typeof STALE> {
-    this.optionsOf.push(request.options);
+    this.sentOptions.push(request.options);
     return super.send(region, request, operation);
   }
 
@@ -56,7 +56,7 @@ export class Regions extends FakeRegions {
 
 export interface ScriptedFixture {
   readonly clock: ManualClock;
-  readonly regions: Regions;
+  readonly regions: RecordingRegions;
   readonly events: ClientEvent[];
   readonly timestamps: { requests: number; fails: boolean };
   readonly safePoint: { ts: bigint; requests: number; fails: boolean; isCollecting: boolean };
@@ -78,7 +78,7 @@ export function scriptedFixture(
   const clock = new ManualClock(Number(START_MS));
   const events: ClientEvent[] = [];
   let round = 0;
-  const regions = new Regions([], (sent) => respond(sent, ++round));
+  const regions = new RecordingRegions([], (sent) => respond(sent, ++round));
   const settings = resolveSettings({
     ...client,
     environment: { clock, random: new SeededRandom(1) },
@@ -95,12 +95,15 @@ export function scriptedFixture(
       return Promise.resolve(timestampOf(BigInt(Math.floor(clock.now())), 1_000n));
     },
   }, settings.observe);
-  const point = { ts: 0n, requests: 0, fails: false, isCollecting: false };
+  const safePointState = { ts: 0n, requests: 0, fails: false, isCollecting: false };
   const safePoint = new SafePointCache({
     load: () => {
-      point.requests++;
-      if (point.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));
-      return Promise.resolve({ ts: point.ts as Timestamp, isCollecting: point.isCollecting });
+      safePointState.requests++;
+      if (safePointState.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));
+      return Promise.resolve({
+        ts: safePointState.ts as Timestamp,
+        isCollecting: safePointState.isCollecting,
+      });
     },
     background,
     environment: settings.environment,
@@ -113,7 +116,7 @@ export function scriptedFixture(
     background,
     safePoint,
   });
-  const staleTime = new StaleTsProvider({
+  const staleTsProvider = new StaleTsProvider({
     clock: lockClock,
     safeTs: { minimum: () => Promise.resolve(0n) },
     background,
@@ -126,14 +129,14 @@ export function scriptedFixture(
     locks,
     safePoint,
     clock: lockClock,
-    staleTime,
+    staleTime: staleTsProvider,
   };
   return {
     clock,
     regions,
     events,
     timestamps,
-    safePoint: point,
+    safePoint: safePointState,
     locks,
     parts,
     operation(timeoutMs = 20_000): Operation {
@@ -163,9 +166,14 @@ export function locked(key: string, init: MessageInitShape<typeof LockInfoSchema
   return create(KeyErrorSchema, { locked: { ...lock, ...init } });
 }
 
-export const NOTHING = { regionError: undefined, error: undefined, execDetailsV2Bytes: undefined };
-export const FOUND = { ...NOTHING, value: bytes("v"), notFound: false, commitTs: 0n };
-export const COMMITTED = { ...NOTHING, lockTtl: 0n, commitVersion: LOCK_TS + 1n, action: Action.NoAction };
+export const EMPTY_RESPONSE = { regionError: undefined, error: undefined, execDetailsV2Bytes: undefined };
+export const GET_RESPONSE = { ...EMPTY_RESPONSE, value: bytes("v"), notFound: false, commitTs: 0n };
+export const COMMITTED = {
+  ...EMPTY_RESPONSE,
+  lockTtl: 0n,
+  commitVersion: LOCK_TS + 1n,
+  action: Action.NoAction,
+};
 
 export function pair(key: string, error?: KeyError): unknown {
   return error === undefined

@@ -91,7 +91,7 @@ const CHANGES: Readonly<Record<string, (client: Client) => Promise<unknown>>> = 
   },
 };
 
-const USES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>> = {
+const WRITES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>> = {
   "puts": (txn, key) => txn.put(key, "mine"),
   "deletes": (txn, key) => txn.delete(key),
   "locks": async (txn, key) => {
@@ -101,8 +101,8 @@ const USES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>>
 };
 
 for (const [change, applyChange] of Object.entries(CHANGES)) {
-  for (const [use, write] of Object.entries(USES)) {
-    test(`[TXN-004] a transaction that ${use} a key conflicts if another ${change} after its read timestamp`, async () => {
+  for (const [writeName, write] of Object.entries(WRITES)) {
+    test(`[TXN-004] a transaction that ${writeName} a key conflicts if another ${change} after its read timestamp`, async () => {
       await using fixture = await startClientFixture({}, { splitKeys: ["n"] });
       const { client, run } = fixture;
       const startTs = await seedOldData(fixture);
@@ -115,7 +115,7 @@ for (const [change, applyChange] of Object.entries(CHANGES)) {
         await assert.rejects(run(txn.commit()), { kind: "write-conflict", key: utf8Encode(key) });
       }
       // An explicit pessimistic lock is acquired at the current timestamp, so it does not conflict.
-      if (use !== "locks") {
+      if (writeName !== "locks") {
         const txn = await run(client.begin({ startTs, mode: "pessimistic" }));
         write(txn, key);
         await assert.rejects(run(txn.commit()), { kind: "write-conflict", key: utf8Encode(key) });
@@ -168,12 +168,12 @@ test("[TXN-004] a write committed between the read timestamp and startTs is dete
     const { client, cluster, run, clock } = fixture;
     const startTs = await seedOldData(fixture);
     // With causal consistency and 1PC, the rival's commitTs is below the other transaction's startTs.
-    const rival = await run(client.begin({ commit: "1pc", causalConsistency: true }));
-    rival.put("k", "rival");
+    const concurrentTxn = await run(client.begin({ commit: "1pc", causalConsistency: true }));
+    concurrentTxn.put("k", "rival");
     await run(client.pd.timestamp());
     const txn = await run(client.begin({ startTs, mode }));
     txn.put("k", "mine");
-    using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(1_000));
+    using _delayRule = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(1_000));
     const rejection = assert.rejects(txn.commit(), { kind: "txn-aborted" });
     await clock.advance(10);
     // Simulates a pipelined pessimistic lock that the store acknowledged but failed to write.
@@ -184,9 +184,9 @@ test("[TXN-004] a write committed between the read timestamp and startTs is dete
       .toKeys(["k"], (keys) => ({ keys: [...keys] })).run();
     await clock.advance(10);
     assert.equal((await release).length, 1);
-    const rivalCommit = rival.commit();
+    const concurrentCommit = concurrentTxn.commit();
     await clock.advance(10);
-    const { commitTs = 0n } = await rivalCommit;
+    const { commitTs = 0n } = await concurrentCommit;
     assert.ok(commitTs > startTs && commitTs < txn.startTs);
     await clock.advance(1_000);
     await rejection;
@@ -202,9 +202,9 @@ test('[TXN-004] with onLock "conflict" and an older read timestamp, a lock is an
   await run(holder.lock(["k"]));
   const txn = await run(client.begin({ startTs, onLock: "conflict" }));
   txn.put("k", "mine");
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   await assert.rejects(run(txn.commit()), { kind: "write-conflict", conflictTs: holder.startTs });
-  assert.equal(clock.now(), beganAt);
+  assert.equal(clock.now(), startedAt);
   await run(holder.rollback());
 });
 

@@ -7,10 +7,10 @@ import { codec, type Reader } from "../../../mod.ts";
 import { startClientFixture } from "./client_fixture.ts";
 
 const texts = { key: codec.utf8, value: codec.utf8 };
-type Texts = Reader<typeof texts.key, typeof texts.value>;
+type TextReader = Reader<typeof texts.key, typeof texts.value>;
 
 /** Returns all entries, and asserts that every read method agrees. */
-async function contentOf(kv: Texts): Promise<string> {
+async function contentOf(kv: TextReader): Promise<string> {
   const entries = await kv.scan({}).toArray();
   const reversed = await kv.scan({}, { reverse: true, batchSize: 1 }).toArray();
   assert.deepEqual(reversed.reverse(), entries);
@@ -83,7 +83,7 @@ test("[TXN-056] a statement's reader is invalid after the statement succeeds or 
   const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     const kv = txn.sub("", texts);
-    const readers: Texts[] = [];
+    const readers: TextReader[] = [];
     await kv.statement((before) => (kv.put("a", "1"), void readers.push(before)));
     await kv.statement((before) => {
       kv.put("b", "1");

@@ -27,75 +27,75 @@ export async function runMaintenance(sim: Simulation, scenario: Scenario): Promi
     return next(call);
   };
   await using client = await connect(cluster, { keyspace, dataMode: "txn" });
-  await using collector = await connect(cluster, { dataMode: "txn", interceptors: [recordResolved] });
+  await using gcClient = await connect(cluster, { dataMode: "txn", interceptors: [recordResolved] });
   await client.pd.splitRegions([KEYS[2]]);
-  const tenant: Tenant = { sim, client, collector, resolved };
+  const context: MaintenanceContext = { sim, client, gcClient, resolved };
   const stop = new Nemesis(sim, {
     clientsCrash: false,
-    more: serverFaults(sim),
-    chosen: new Set(scenario.faults),
+    extraFaults: serverFaults(sim),
+    enabledFaults: new Set(scenario.faults),
     // A flashback needs many requests in a row to succeed.
     meanMs: Math.max(scenario.meanMs, 400),
   }).start();
-  let following: Promise<void> | undefined;
+  let followPromise: Promise<void> | undefined;
   const changes: string[] = [];
   try {
-    await load(tenant, "0");
+    await load(context, "0");
     const history = await retry(sim, () => client.acquireGcBarrier());
-    following = follow(tenant, history.ts, changes);
+    followPromise = follow(context, history.ts, changes);
     // Awaited below.
-    following.catch(() => {});
+    followPromise.catch(() => {});
     for (let round = 1; round <= scenario.maintenanceRounds; round++) {
-      await load(tenant, String(round));
-      await Promise.all([flashBack(tenant, history.ts), collect(tenant, history.ts)]);
-      await assertAll(tenant, "0");
+      await load(context, String(round));
+      await Promise.all([flashback(context, history.ts), runGc(context, history.ts)]);
+      await assertAll(context, "0");
     }
   } finally {
     await stop();
   }
-  await load(tenant, LAST);
-  await following;
+  await load(context, LAST);
+  await followPromise;
   const rounds = Array.from({ length: scenario.maintenanceRounds }, (_, at) => [String(at + 1), "0"]);
   assert.deepEqual(changes, [...rounds.flat(), LAST], "the feed has a gap");
 }
 
-interface Tenant {
+interface MaintenanceContext {
   readonly sim: Simulation;
   readonly client: Client;
   /** Runs GC, from another keyspace in API V2. */
-  readonly collector: Client;
+  readonly gcClient: Client;
   /** Start timestamps of the transactions whose locks GC tried to resolve. */
   readonly resolved: ReadonlySet<bigint>;
 }
 
 /** Writes all keys in a pipelined transaction that holds its history while GC runs. */
-async function load(tenant: Tenant, value: string): Promise<void> {
-  const { sim, client, resolved } = tenant;
-  await retryOpen(tenant, async () => {
+async function load(context: MaintenanceContext, value: string): Promise<void> {
+  const { sim, client, resolved } = context;
+  await retryOpen(context, async () => {
     await using txn = await client.begin({ pipelined: { flushBytes: 1 } });
     await using _history = await client.acquireGcBarrier({ ts: txn.startTs });
     for (const key of KEYS.slice(0, 3)) txn.put(key, value);
     await txn.ready();
     await sim.sleep(100);
-    await collect(tenant, txn.startTs);
+    await runGc(context, txn.startTs);
     assert.ok(!resolved.has(txn.startTs), "GC has ended a transaction that holds its history");
     for (const key of [KEYS[0], KEYS[3]]) txn.put(key, value);
     await txn.commit();
   });
-  await assertAll(tenant, value);
+  await assertAll(context, value);
 }
 
-async function collect({ collector }: Tenant, heldTs: Timestamp): Promise<void> {
+async function runGc({ gcClient }: MaintenanceContext, protectedTs: Timestamp): Promise<void> {
   try {
-    const { safePoint } = await collector.gc({ keepMs: 0 }, { waitMs: 0, timeoutMs: 5_000 });
-    assert.ok(safePoint <= heldTs, "GC has passed history that is held");
+    const { safePoint } = await gcClient.gc({ keepMs: 0 }, { waitMs: 0, timeoutMs: 5_000 });
+    assert.ok(safePoint <= protectedTs, "GC has passed history that is held");
   } catch (error) {
     if (!TikvError.is(error)) throw error;
   }
 }
 
 /** Runs a flashback that is interrupted at random, then either resumed or reopened and restarted. */
-async function flashBack({ sim, client }: Tenant, to: Timestamp): Promise<void> {
+async function flashback({ sim, client }: MaintenanceContext, to: Timestamp): Promise<void> {
   const { random, cluster } = sim;
   // Long enough for the resolved timestamp to advance during the flashback.
   cluster.faults.add({ method: "KvFlashbackToVersion", times: 2 }, fault.delay(random.pick([1, 1_500])));
@@ -123,7 +123,7 @@ async function flashBack({ sim, client }: Tenant, to: Timestamp): Promise<void> 
 }
 
 /** Records the values of the last key, which is never the one that a flashback locks. */
-async function follow({ sim, client }: Tenant, from: Timestamp, values: string[]): Promise<void> {
+async function follow({ sim, client }: MaintenanceContext, from: Timestamp, values: string[]): Promise<void> {
   let since: Timestamp | string = from;
   await retry(sim, async () => {
     for await (const { changes, cursor } of client.changes({ start: KEYS[3] }, { since })) {
@@ -139,13 +139,13 @@ async function follow({ sim, client }: Tenant, from: Timestamp, values: string[]
   });
 }
 
-async function assertAll(tenant: Tenant, value: string): Promise<void> {
-  const found = await retryOpen(tenant, async () => await (await tenant.client.snapshot()).batchGet(KEYS));
-  assert.deepEqual([...found.values()].map((each) => utf8Decode(each)), KEYS.map(() => value));
+async function assertAll(context: MaintenanceContext, value: string): Promise<void> {
+  const found = await retryOpen(context, async () => await (await context.client.snapshot()).batchGet(KEYS));
+  assert.deepEqual([...found.values()].map((storedValue) => utf8Decode(storedValue)), KEYS.map(() => value));
 }
 
 /** A delayed prepare request can block a region after its flashback has finished. */
-function retryOpen<T>({ sim, client }: Tenant, work: () => Promise<T>): Promise<T> {
+function retryOpen<T>({ sim, client }: MaintenanceContext, work: () => Promise<T>): Promise<T> {
   return retry(sim, () =>
     work().catch(async (error) => {
       if (TikvError.is(error) && error.kind === "region-unavailable") {

@@ -3,9 +3,9 @@
 
 import { argv } from "node:process";
 import { runScenario } from "./run.ts";
-import { scenarioOf } from "./scenario.ts";
+import { generateScenario } from "./scenario.ts";
 
 for (const seed of argv.slice(2).map(Number)) {
-  const { trace, requests } = await runScenario(scenarioOf(seed));
+  const { trace, requests } = await runScenario(generateScenario(seed));
   console.log(`${seed} ${trace} ${requests}`);
 }

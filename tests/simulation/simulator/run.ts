@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { TikvError } from "../../../src/errors.ts";
 import type { BeginOptions } from "../../../src/txn/transaction/options.ts";
 import type { RawOperation } from "../../checkers/porcupine.ts";
-import { act as actRaw, countWrites, read as readRaw } from "../../checkers/raw_workload.ts";
-import { randomOperation, randomPipelinedOperation, type Scope } from "../actions.ts";
+import { countWrites, read as readRaw, runOperation as actRaw } from "../../checkers/raw_workload.ts";
+import { type KeyValueSource, randomOperation, randomPipelinedOperation } from "../actions.ts";
 import { Follower, injectFeedFaults } from "../follower.ts";
 import { History } from "../history.ts";
 import { Nemesis } from "../nemesis.ts";
@@ -59,17 +59,17 @@ async function runOnce(scenario: Scenario): Promise<ScenarioResult> {
     mode: data,
     clients,
     hasFaults: false,
-    limitMs: LIMIT_MS,
+    timeoutMs: TIMEOUT_MS,
     hasCorruptResponses: faults.includes("corrupt-responses"),
     interceptors: [trace.interceptor, countWrites(sent)],
     skewMs: (sim) => Math.round(skewMs * (2 * sim.random.next() - 1)),
     cluster: { stores, pdMembers: 3, apiVersion, scatterRegions: true },
   }, async (sim) => {
     const startMs = sim.clock.now();
-    const running = run = new Run(sim, scenario, sent);
-    await running.work();
+    const currentRun = run = new Run(sim, scenario, sent);
+    await currentRun.work();
     return async () => {
-      await running.check();
+      await currentRun.check();
       if (scenario.maintenanceRounds > 0) await runMaintenance(sim, scenario);
       virtualMs = sim.clock.now() - startMs;
     };
@@ -87,7 +87,7 @@ class Run {
   readonly #sim: Simulation;
   readonly #scenario: Scenario;
   readonly #sent: ReadonlyMap<string, number>;
-  readonly #seen = new Map<number, Map<string, string | undefined>>();
+  readonly #lastReadByWorker = new Map<number, Map<string, string | undefined>>();
   readonly #steps: readonly StepFeature[];
   readonly #background: Promise<unknown>[] = [];
   readonly #state = { isStopped: false };
@@ -111,23 +111,23 @@ class Run {
       // This client never crashes, because no other would take over its feed and GC.
       this.#stableClient = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       if (features.includes("change-feed")) this.#follow(this.#stableClient);
-      if (features.includes("garbage-collection")) this.#background.push(this.#collect(this.#stableClient));
+      if (features.includes("garbage-collection")) this.#background.push(this.#runGcLoop(this.#stableClient));
     }
     const nemesis = new Nemesis(sim, {
       clientsCrash: true,
-      more: serverFaults(sim),
-      chosen: new Set(faults),
+      extraFaults: serverFaults(sim),
+      enabledFaults: new Set(faults),
       meanMs,
     });
     const stop = nemesis.start();
-    const working = Array.from({ length: workers }, (_, worker) => this.#worker(worker));
+    const workerPromises = Array.from({ length: workers }, (_, worker) => this.#worker(worker));
     try {
-      await Promise.race(working);
+      await Promise.race(workerPromises);
     } finally {
       await stop();
     }
     this.#healedAt = sim.clock.now();
-    await Promise.all(working);
+    await Promise.all(workerPromises);
     this.#state.isStopped = true;
   }
 
@@ -160,11 +160,11 @@ class Run {
         this.raw.push(...found);
       }
     }
-    const tookMs = sim.clock.now() - startMs;
-    assert.ok(tookMs < QUIET_MS, `after the faults stopped, a few calls take ${tookMs} ms`);
+    const elapsedMs = sim.clock.now() - startMs;
+    assert.ok(elapsedMs < MAX_FAULT_FREE_MS, `after the faults stopped, a few calls take ${elapsedMs} ms`);
     if (this.#follower !== undefined) {
       const { ts } = await client.client.snapshot();
-      await this.#follower.reach(ts);
+      await this.#follower.waitForTs(ts);
     }
     await Promise.all(this.#background);
     if (features.includes("garbage-collection")) {
@@ -190,9 +190,12 @@ class Run {
       await this.#step(feature, worker);
       const endMs = clock.now();
       if (endMs > this.#healedAt) {
-        const tookMs = endMs - Math.max(startMs, this.#healedAt);
-        this.longestMs = Math.max(this.longestMs, tookMs);
-        assert.ok(tookMs < BOUND_MS, `one of the ${feature} takes ${tookMs} ms after the faults stopped`);
+        const elapsedMs = endMs - Math.max(startMs, this.#healedAt);
+        this.longestMs = Math.max(this.longestMs, elapsedMs);
+        assert.ok(
+          elapsedMs < MAX_RECOVERY_MS,
+          `one of the ${feature} takes ${elapsedMs} ms after the faults stopped`,
+        );
       }
       await this.#sim.sleep(pauseMs * random.next());
     }
@@ -202,13 +205,13 @@ class Run {
     const sim = this.#sim;
     const { random } = sim;
     const client = sim.clientOf(worker);
-    const scope: Scope = { keys: KEYS, next: this.#next };
+    const scope: KeyValueSource = { keys: KEYS, next: this.#next };
     const cancelsOneIn = this.#scenario.cancelsOneIn || Infinity;
     switch (feature) {
       case "raw": {
-        const seen = this.#seen.get(worker) ?? new Map<string, string | undefined>();
-        this.#seen.set(worker, seen);
-        const step = { sim, client, sent: this.#sent, seen };
+        const lastRead = this.#lastReadByWorker.get(worker) ?? new Map<string, string | undefined>();
+        this.#lastReadByWorker.set(worker, lastRead);
+        const step = { sim, client, sent: this.#sent, seen: lastRead };
         this.raw.push(...await actRaw(step, random.pick(RAW_KEYS), this.#next()));
         return;
       }
@@ -257,14 +260,14 @@ class Run {
 
   #follow(stableClient: SimClient): void {
     this.#follower = new Follower(this.#sim, stableClient, KEYS);
-    const following = this.#follower.run();
+    const followPromise = this.#follower.run();
     // Awaited in `check()`.
-    following.catch(() => {});
-    this.#background.push(following, injectFeedFaults(this.#sim, this.#state));
+    followPromise.catch(() => {});
+    this.#background.push(followPromise, injectFeedFaults(this.#sim, this.#state));
   }
 
   /** Runs GC at random intervals, up to the newest safe point that readers allow. */
-  async #collect({ client }: SimClient): Promise<void> {
+  async #runGcLoop({ client }: SimClient): Promise<void> {
     const { random } = this.#sim;
     while (!this.#state.isStopped) {
       await this.#sim.sleep(this.#scenario.pauseMs * 10 * random.next());
@@ -285,11 +288,11 @@ function isStep(feature: Feature): feature is StepFeature {
 
 function repeated(
   { random }: Simulation,
-  most: number,
-  act: (txn: RecordedTxn) => Promise<void>,
+  maxCount: number,
+  operation: (txn: RecordedTxn) => Promise<void>,
 ): (txn: RecordedTxn) => Promise<void> {
   return async (txn) => {
-    for (let i = random.int(most); i >= 0; i--) await act(txn);
+    for (let i = random.int(maxCount); i >= 0; i--) await operation(txn);
   };
 }
 
@@ -297,7 +300,7 @@ const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "o", "q"];
 const RAW_KEYS = ["b", "g", "k", "r"];
 
 /** A step makes up to ten calls, each of which may wait for a crashed client's locks to expire. */
-const BOUND_MS = 120_000;
+const MAX_RECOVERY_MS = 120_000;
 /** The limit for a few calls on a healthy cluster. */
-const QUIET_MS = 5_000;
-const LIMIT_MS = 3_600_000;
+const MAX_FAULT_FREE_MS = 5_000;
+const TIMEOUT_MS = 3_600_000;

@@ -44,16 +44,21 @@ export interface Scenario {
   readonly maintenanceRounds: number;
 }
 
-export function scenarioOf(seed: number): Scenario {
+export function generateScenario(seed: number): Scenario {
   // A separate generator, so that overriding a field does not shift the run's random draws.
   const random = new SeededRandom(seed + 3_000_003);
   const data = random.pick(["txn", "txn", "txn", "both", "both", "raw"] as const);
-  const some = <T>(list: readonly T[], oneIn: number): T[] => list.filter(() => random.int(oneIn) === 0);
-  const always: readonly Feature[] = data === "txn" ? ["transactions"] : data === "raw" ? ["raw"] : [
-    "transactions",
-    "raw",
-  ];
-  const drawn = some(FEATURES, 2);
+  const randomSubset = <T>(list: readonly T[], oneIn: number): T[] =>
+    list.filter(() => random.int(oneIn) === 0);
+  const requiredFeatures: readonly Feature[] = data === "txn"
+    ? ["transactions"]
+    : data === "raw"
+    ? ["raw"]
+    : [
+      "transactions",
+      "raw",
+    ];
+  const drawn = randomSubset(FEATURES, 2);
   return {
     seed,
     data,
@@ -65,29 +70,31 @@ export function scenarioOf(seed: number): Scenario {
     pauseMs: random.pick([30, 60, 60, 500, 5_000]),
     cancelsOneIn: random.pick([0, 4, 8]),
     skewMs: random.pick([0, 0, 500, 60_000]),
-    features: FEATURES.filter((name) => always.includes(name) || (drawn.includes(name) && fits(name, data))),
-    faults: some([...FAULTS, ...SERVER_FAULTS], 2),
+    features: FEATURES.filter((name) =>
+      requiredFeatures.includes(name) || (drawn.includes(name) && isSupported(name, data))
+    ),
+    faults: randomSubset([...FAULTS, ...SERVER_FAULTS], 2),
     meanMs: random.pick([15, 50, 150, 400]),
     maintenanceRounds: data !== "raw" && random.int(12) === 0 ? 2 : 0,
   };
 }
 
-function fits(feature: Feature, data: DataMode): boolean {
+function isSupported(feature: Feature, data: DataMode): boolean {
   if (data === "both") return true;
   return (feature === "raw") === (data === "raw");
 }
 
 /** Applies the overrides of `deno task simulate --with`. */
-export function changedScenario(scenario: Scenario, changes: Readonly<Record<string, unknown>>): Scenario {
+export function overrideScenario(scenario: Scenario, changes: Readonly<Record<string, unknown>>): Scenario {
   for (const [name, value] of Object.entries(changes)) {
     const drawn = scenario[name as keyof Scenario];
     const isSame = typeof drawn === typeof value && Array.isArray(drawn) === Array.isArray(value);
     if (drawn === undefined || name === "seed" || !isSame) {
-      const known = Object.keys(scenario).filter((other) => other !== "seed").join(", ");
+      const knownFields = Object.keys(scenario).filter((other) => other !== "seed").join(", ");
       throw new RangeError(
         `Cannot change the scenario: "${name}" is ${
           JSON.stringify(value)
-        }, expected one of ${known} and its type`,
+        }, expected one of ${knownFields} and its type`,
       );
     }
   }
@@ -98,14 +105,14 @@ export function changedScenario(scenario: Scenario, changes: Readonly<Record<str
 export async function shrink(
   scenario: Scenario,
   fails: (smaller: Scenario) => Promise<boolean>,
-  tries: number = 60,
+  maxAttempts: number = 60,
 ): Promise<Scenario> {
   let best = scenario;
-  let left = tries;
-  for (let hasShrunk = true; hasShrunk && left > 0;) {
+  let remaining = maxAttempts;
+  for (let hasShrunk = true; hasShrunk && remaining > 0;) {
     hasShrunk = false;
-    for (const change of changesOf(best)) {
-      if (left-- <= 0) break;
+    for (const change of shrinkCandidates(best)) {
+      if (remaining-- <= 0) break;
       const smaller = { ...best, ...change };
       if (!await fails(smaller)) continue;
       best = smaller;
@@ -117,7 +124,7 @@ export async function shrink(
 }
 
 /** Returns candidate reductions, largest first. */
-function changesOf(scenario: Scenario): Partial<Scenario>[] {
+function shrinkCandidates(scenario: Scenario): Partial<Scenario>[] {
   const { steps, workers, clients, stores, faults, features, skewMs, cancelsOneIn } = scenario;
   const changes: Partial<Scenario>[] = [];
   const half = Math.ceil(faults.length / 2);

@@ -125,20 +125,20 @@ function exclusiveFault(
   let end: (() => Promise<void>) | undefined;
   const act = async (): Promise<void> => {
     if (running !== undefined) return;
-    const one = make();
+    const timedFault = make();
     const ended = Promise.withResolvers<void>();
     running = ended.promise;
     end = async () => {
       end = undefined;
-      await one.end?.();
+      await timedFault.end?.();
       running = undefined;
       ended.resolve();
     };
-    await one.begin();
-    const mine = end;
-    if (one.end === undefined) return await mine?.();
-    void sim.sleep((one.maxDurationMs ?? 0) * sim.random.next()).then(() =>
-      end === mine ? mine?.() : undefined
+    await timedFault.begin();
+    const ownEnd = end;
+    if (timedFault.end === undefined) return await ownEnd?.();
+    void sim.sleep((timedFault.maxDurationMs ?? 0) * sim.random.next()).then(() =>
+      end === ownEnd ? ownEnd?.() : undefined
     );
   };
   return { name, weight, act, heal: async () => await (end?.() ?? running) };
@@ -147,9 +147,9 @@ function exclusiveFault(
 /** Adds a peer on another store, then removes an old one, so that a majority remains. */
 async function movePeer({ cluster, random }: Simulation): Promise<void> {
   const region = random.pick(cluster.regions());
-  const has = new Set(region.peers.map(({ storeId }) => storeId));
-  const others = cluster.stores().filter(({ id, isRunning }) => isRunning && !has.has(id));
-  if (others.length === 0) return;
-  await cluster.addPeer(region.id, random.pick(others).id).catch(ignoreRejection);
-  await cluster.removePeer(region.id, random.pick([...has])).catch(ignoreRejection);
+  const peerStoreIds = new Set(region.peers.map(({ storeId }) => storeId));
+  const candidates = cluster.stores().filter(({ id, isRunning }) => isRunning && !peerStoreIds.has(id));
+  if (candidates.length === 0) return;
+  await cluster.addPeer(region.id, random.pick(candidates).id).catch(ignoreRejection);
+  await cluster.removePeer(region.id, random.pick([...peerStoreIds])).catch(ignoreRejection);
 }

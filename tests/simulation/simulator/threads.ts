@@ -39,20 +39,24 @@ export async function runAll(
     readonly report: (scenario: Scenario, response: WorkerResponse) => Promise<void>;
   },
 ): Promise<void> {
-  const early = new Map<number, readonly [Scenario, WorkerResponse]>();
-  let [taken, reported] = [0, 0];
-  let reporting = Promise.resolve();
+  const completed = new Map<number, readonly [Scenario, WorkerResponse]>();
+  let [startedCount, reportedCount] = [0, 0];
+  let reportQueue = Promise.resolve();
   const work = async (): Promise<void> => {
     const thread = new Thread();
     try {
       for (let next = scenarios.next(); next.done !== true; next = scenarios.next()) {
         const { value } = next;
-        const index = taken++;
-        early.set(index, [value, await thread.runScenario(value)]);
-        for (let one = early.get(reported); one !== undefined; one = early.get(reported)) {
-          const [scenario, response] = one;
-          early.delete(reported++);
-          reporting = reporting.then(() => report(scenario, response));
+        const index = startedCount++;
+        completed.set(index, [value, await thread.runScenario(value)]);
+        for (
+          let finished = completed.get(reportedCount);
+          finished !== undefined;
+          finished = completed.get(reportedCount)
+        ) {
+          const [scenario, response] = finished;
+          completed.delete(reportedCount++);
+          reportQueue = reportQueue.then(() => report(scenario, response));
         }
       }
     } finally {
@@ -60,5 +64,5 @@ export async function runAll(
     }
   };
   await Promise.all(Array.from({ length: jobs }, work));
-  await reporting;
+  await reportQueue;
 }

@@ -19,9 +19,9 @@ export class Trace {
     const { method, attempt, operation, store, regionId, request } = call;
     this.#digest.add([id, method, attempt, operation, store?.address, regionId, request]);
     try {
-      const reply = await next(call);
-      this.#digest.add([id, reply]);
-      return reply;
+      const response = await next(call);
+      this.#digest.add([id, response]);
+      return response;
     } catch (error) {
       // Error messages can differ by runtime, so hash only the kind.
       this.#digest.add([id, kindOf(error)]);

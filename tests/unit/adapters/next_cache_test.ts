@@ -125,12 +125,12 @@ test("an entry with the default cacheLife profile is evicted after 30 days", () 
   }));
 
 test("get() and getExpiration() read the soft tags only once on a cache hit", () =>
-  withAdapterFixture(async ({ client, clock, cost }) => {
+  withAdapterFixture(async ({ client, clock, countRpcs }) => {
     const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
     await handler.set("a", entry("page", { timestamp: clock.wallNow() }));
     const softTags = ["/page"];
     assert.deepEqual(
-      await cost(() => handler.get("a", softTags).then(() => handler.getExpiration(softTags))),
+      await countRpcs(() => handler.get("a", softTags).then(() => handler.getExpiration(softTags))),
       [1, 2],
     );
     await handler.get("a", softTags);

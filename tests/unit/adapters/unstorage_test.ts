@@ -67,16 +67,16 @@ test("a local write is reported immediately, and the last event for a key reflec
   }));
 
 test("concurrent writes to a key are coalesced in call order and copy their values at call time", () =>
-  withAdapterFixture(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, countRpcs }) => {
     const driver = open(client);
     const value = new Uint8Array(1);
-    const costPromise = cost(() =>
+    const costPromise = countRpcs(() =>
       Promise.all(Array.from({ length: 100 }, (_, i) => driver.setItemRaw("a", value.fill(i))))
     );
     value.fill(0);
     assert.deepEqual(await costPromise, [4, 2]);
     assert.deepEqual(await driver.getItemRaw("a"), Uint8Array.of(99));
-    assert.deepEqual(await cost(() => driver.removeItem("a")), [2, 1]);
+    assert.deepEqual(await countRpcs(() => driver.removeItem("a")), [2, 1]);
   }));
 
 test("getKeys() omits expired items and reads only the values that may have expired", () => {

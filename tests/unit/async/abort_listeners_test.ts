@@ -9,14 +9,16 @@ import { WaitQueue } from "../../../src/async/sync/wait_queue.ts";
 test("onAborted() calls listeners once in registration order, except removed ones", () => {
   const controller = new AbortController();
   const calls: string[] = [];
-  const stops = ["a", "b", "c", "d"].map((name) => onAborted(controller.signal, () => calls.push(name)));
-  stops[1]?.();
-  stops[1]?.();
+  const unsubscribers = ["a", "b", "c", "d"].map((name) =>
+    onAborted(controller.signal, () => calls.push(name))
+  );
+  unsubscribers[1]?.();
+  unsubscribers[1]?.();
   // A listener removed by an earlier listener is not called.
-  onAborted(controller.signal, () => stops[4]?.());
-  stops.push(onAborted(controller.signal, () => calls.push("e")));
+  onAborted(controller.signal, () => unsubscribers[4]?.());
+  unsubscribers.push(onAborted(controller.signal, () => calls.push("e")));
   controller.abort();
-  for (const stop of stops) stop();
+  for (const stop of unsubscribers) stop();
   assert.deepEqual(calls, ["a", "c", "d"]);
 });
 
@@ -24,9 +26,9 @@ test("onAborted() shares one signal listener and removes it with the last subscr
   const { signal } = new AbortController();
   const count = (): number => getEventListeners(signal, "abort").length;
   for (let round = 0; round < 3; round++) {
-    const stops = Array.from({ length: 100 }, () => onAborted(signal, () => {}));
+    const unsubscribers = Array.from({ length: 100 }, () => onAborted(signal, () => {}));
     assert.equal(count(), 1);
-    for (const stop of stops) stop();
+    for (const stop of unsubscribers) stop();
     assert.equal(count(), 0);
   }
 });

@@ -9,7 +9,7 @@ import { TikvError, TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 
-const NEVER = { timeoutMs: Infinity };
+const NO_TIMEOUT = { timeoutMs: Infinity };
 
 interface Setup {
   readonly clock: ManualClock;
@@ -65,7 +65,7 @@ test("[BO-010] [TXN-014] the backoff parameters match client-go", () => {
   assert.deepEqual(Object.fromEntries(actual), rows);
 });
 
-const curve = (jitter: BackoffKind["jitter"], baseMs = 100, capMs = 1000): BackoffKind => ({
+const backoffKind = (jitter: BackoffKind["jitter"], baseMs = 100, capMs = 1000): BackoffKind => ({
   baseMs,
   capMs,
   jitter,
@@ -75,7 +75,7 @@ const curve = (jitter: BackoffKind["jitter"], baseMs = 100, capMs = 1000): Backo
 test("[BO-002] without jitter, the backoff doubles from at least 2 ms up to the cap", () => {
   const random = new SeededRandom(1);
   const waits = [0, 1, 2, 3, 4, 5, 1000].map((attempts) =>
-    nextWaitMs(curve("none", 1, 50), { attempts, lastMs: 0, random })
+    nextWaitMs(backoffKind("none", 1, 50), { attempts, lastMs: 0, random })
   );
   assert.deepEqual(waits, [2, 4, 8, 16, 32, 50, 50]);
 });
@@ -87,12 +87,12 @@ test("[BO-002] jitter stays within its bounds and covers most of the range", () 
     const [low, high] = bounds[jitter];
     const waits = Array.from(
       { length: 2000 },
-      () => nextWaitMs(curve(jitter), { attempts: 2, lastMs: 300, random }),
+      () => nextWaitMs(backoffKind(jitter), { attempts: 2, lastMs: 300, random }),
     );
     assert.ok(waits.every((wait) => wait >= low && wait < high), jitter);
     assert.ok(Math.min(...waits) < low + 10 && Math.max(...waits) > high - 10, jitter);
   }
-  const cappedWaitMs = nextWaitMs(curve("decorrelated"), {
+  const cappedWaitMs = nextWaitMs(backoffKind("decorrelated"), {
     attempts: 9,
     lastMs: 1e6,
     random: { next: () => 0.99 },
@@ -101,7 +101,7 @@ test("[BO-002] jitter stays within its bounds and covers most of the range", () 
 });
 
 test("[BO-002] each backoff reason counts its attempts separately", async () => {
-  const { clock, backoffs, waits } = setup(NEVER);
+  const { clock, backoffs, waits } = setup(NO_TIMEOUT);
   for (const name of ["regionMiss", "regionMiss", "txnNotFound", "regionMiss"] as const) {
     await clock.run(backoffs.wait(name, new Error()));
   }
@@ -115,7 +115,7 @@ test("[BO-002] each backoff reason counts its attempts separately", async () => 
 });
 
 test("[BO-002] maxMs caps one backoff without affecting later ones", async () => {
-  const { clock, backoffs, waits } = setup(NEVER);
+  const { clock, backoffs, waits } = setup(NO_TIMEOUT);
   for (let attempt = 0; attempt < 6; attempt++) {
     await clock.run(backoffs.wait("regionMiss", new Error(), { maxMs: 5 }));
   }
@@ -124,7 +124,7 @@ test("[BO-002] maxMs caps one backoff without affecting later ones", async () =>
 });
 
 test("[BO-007] [OBS-002] [OBS-030] a backoff is reported with its region and store before it starts", async () => {
-  const { clock, backoffs, waits } = setup(NEVER);
+  const { clock, backoffs, waits } = setup(NO_TIMEOUT);
   const waitPromise = backoffs.wait("tikvDiskFull", new Error(), { regionId: 7n, storeId: 3n });
   assert.deepEqual(waits, [{ reason: "tikvDiskFull", attempt: 1, waitMs: 500, regionId: 7n, storeId: 3n }]);
   await clock.run(waitPromise);
@@ -191,14 +191,14 @@ test("[BO-003] ServerIsBusy backoffs count against the budget", async () => {
 
 test("[BO-003] [TXN-014] an exhausted budget reports the reason with the longest total backoff", async () => {
   const { clock, backoffs } = setup({ budgetMs: 600 });
-  const disk = new Error("disk");
-  await clock.run(backoffs.wait("tikvDiskFull", disk));
+  const diskError = new Error("disk");
+  await clock.run(backoffs.wait("tikvDiskFull", diskError));
   for (let attempt = 0; attempt < 5; attempt++) {
     await clock.run(backoffs.wait("regionMiss", new Error("miss")));
   }
   const error = await failure(clock, backoffs.wait("regionMiss", new Error("miss")));
   assert.equal(error.kind, "server-busy");
-  assert.equal(error.cause, disk);
+  assert.equal(error.cause, diskError);
   assert.deepEqual(error.context.waits?.map(({ reason }) => reason), ["tikvDiskFull", "regionMiss"]);
 });
 
@@ -239,18 +239,18 @@ test("[BO-005] a fork resets the attempt counts and inherits the remaining budge
 });
 
 test("[BO-005] merge() sums sequential forks and takes the maximum of concurrent ones", async () => {
-  const { clock, backoffs } = setup(NEVER);
+  const { clock, backoffs } = setup(NO_TIMEOUT);
   const first = backoffs.fork();
   await clock.run(first.wait("tikvDiskFull", new Error()));
   backoffs.merge(first);
   backoffs.merge(first);
   assert.equal(backoffs.totalWaitMs, 500);
-  const [long, short] = [backoffs.fork(), backoffs.fork()];
+  const [longFork, shortFork] = [backoffs.fork(), backoffs.fork()];
   await clock.run(Promise.all([
-    long.wait("tikvDiskFull", new Error()),
-    short.wait("regionMiss", new Error()),
+    longFork.wait("tikvDiskFull", new Error()),
+    shortFork.wait("regionMiss", new Error()),
   ]));
-  backoffs.merge(long);
-  backoffs.merge(short);
+  backoffs.merge(longFork);
+  backoffs.merge(shortFork);
   assert.equal(backoffs.totalWaitMs, 1000);
 });

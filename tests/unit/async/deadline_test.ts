@@ -71,10 +71,14 @@ test("sleep() resolves after its duration, or rejects at an earlier deadline", a
 
 test("an infinite deadline sets no timer", async () => {
   const clock = new ManualClock();
-  const never = Deadline.never(clock);
+  const noDeadline = Deadline.never(clock);
   const promise = Promise.resolve(1);
-  assert.equal(never.race(promise, "wait"), promise);
-  never.onExpired("wait", () => assert.fail("expired"))();
-  assert.deepEqual([clock.pendingTimers, never.remainingMs(), never.isExpired()], [0, Infinity, false]);
+  assert.equal(noDeadline.race(promise, "wait"), promise);
+  noDeadline.onExpired("wait", () => assert.fail("expired"))();
+  assert.deepEqual([clock.pendingTimers, noDeadline.remainingMs(), noDeadline.isExpired()], [
+    0,
+    Infinity,
+    false,
+  ]);
   await promise;
 });

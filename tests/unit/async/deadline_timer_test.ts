@@ -18,26 +18,26 @@ test("DeadlineTimer reuses its timer after pause(), and keeps the process alive 
       return { ...manualClock.timer(ms, callback), keepAlive: (isKept) => state.isKept = isKept };
     },
   };
-  let due = Infinity;
+  let nextExpiryMs = Infinity;
   const expiryTimes: number[] = [];
   const deadlineTimer = new DeadlineTimer(clock, (now) => {
-    if (due > now) return due;
+    if (nextExpiryMs > now) return nextExpiryMs;
     expiryTimes.push(now);
-    return due = Infinity;
+    return nextExpiryMs = Infinity;
   });
-  for (const dueMs of [100, 110, 120]) {
-    deadlineTimer.arm(due = dueMs);
+  for (const expiryMs of [100, 110, 120]) {
+    deadlineTimer.arm(nextExpiryMs = expiryMs);
     assert.deepEqual(timers, [{ isKept: true }]);
     deadlineTimer.pause();
     assert.deepEqual(timers, [{ isKept: false }]);
   }
-  deadlineTimer.arm(due = 130);
+  deadlineTimer.arm(nextExpiryMs = 130);
   await manualClock.advance(1_000);
   assert.deepEqual([expiryTimes, timers.at(-1)], [[130], { isKept: true }]);
 
-  deadlineTimer.arm(due = 2_000);
+  deadlineTimer.arm(nextExpiryMs = 2_000);
   deadlineTimer.pause();
-  deadlineTimer.arm(due = 1_500);
+  deadlineTimer.arm(nextExpiryMs = 1_500);
   await manualClock.advance(1_000);
   assert.deepEqual(expiryTimes, [130, 1_500]);
 

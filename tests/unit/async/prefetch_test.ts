@@ -23,7 +23,7 @@ test("prefetch() reads exactly one page ahead", async () => {
   const log: string[] = [];
   for await (const page of prefetch(source(3, log))) {
     log.push(`use ${page}`);
-    for (let turn = 0; turn < 10; turn++) await Promise.resolve();
+    for (let tick = 0; tick < 10; tick++) await Promise.resolve();
   }
   assert.deepEqual(log, ["read 0", "read 1", "use 0", "read 2", "use 1", "returned", "use 2"]);
 });
@@ -39,7 +39,7 @@ test("prefetch() throws an error after yielding the pages before it", async () =
   const pages: number[] = [];
   await assert.rejects(async () => {
     for await (const page of prefetch(source(3, log, 1))) {
-      for (let turn = 0; turn < 10; turn++) await Promise.resolve();
+      for (let tick = 0; tick < 10; tick++) await Promise.resolve();
       pages.push(page);
     }
   }, /no 1/);

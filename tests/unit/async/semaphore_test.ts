@@ -8,13 +8,13 @@ import { TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
 const clock = new ManualClock();
-const never = Deadline.never(clock);
+const noDeadline = Deadline.never(clock);
 
 test("acquire() grants up to the permit count and queues the rest in FIFO order", async () => {
   const semaphore = new Semaphore(2);
   const admissionOrder: number[] = [];
   const permits = [0, 1, 2, 3].map(async (index) => {
-    const permit = await semaphore.acquire(never, "enter");
+    const permit = await semaphore.acquire(noDeadline, "enter");
     admissionOrder.push(index);
     return permit;
   });
@@ -33,9 +33,9 @@ test("acquire() grants up to the permit count and queues the rest in FIFO order"
 
 test("a waiter that times out is dequeued and its timer is canceled", async () => {
   const semaphore = new Semaphore(1);
-  const permit = await semaphore.acquire(never, "enter");
+  const permit = await semaphore.acquire(noDeadline, "enter");
   const timeoutCheck = assert.rejects(semaphore.acquire(Deadline.after(clock, 10), "enter"), TimeoutError);
-  const next = semaphore.acquire(never, "enter");
+  const next = semaphore.acquire(noDeadline, "enter");
   await clock.advance(10);
   await timeoutCheck;
   assert.deepEqual([semaphore.waiting, clock.pendingTimers], [1, 0]);
@@ -46,10 +46,10 @@ test("a waiter that times out is dequeued and its timer is canceled", async () =
 
 test("granting a permit cancels the waiter's timer", async () => {
   const semaphore = new Semaphore(1);
-  const permit = await semaphore.acquire(never, "enter");
-  const waiting = semaphore.acquire(Deadline.after(clock, 10, new AbortController().signal), "enter");
+  const permit = await semaphore.acquire(noDeadline, "enter");
+  const pendingAcquire = semaphore.acquire(Deadline.after(clock, 10, new AbortController().signal), "enter");
   permit.release();
-  await waiting;
+  await pendingAcquire;
   assert.equal(clock.pendingTimers, 0);
 });
 

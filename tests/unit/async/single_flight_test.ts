@@ -8,7 +8,7 @@ import { TikvError, TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
 const clock = new ManualClock();
-const never = Deadline.never(clock);
+const noDeadline = Deadline.never(clock);
 
 interface Task {
   readonly signal: AbortSignal;
@@ -26,7 +26,7 @@ interface Setup {
 function setup(): Setup {
   const flights = new SingleFlight<string, number>();
   const tasks: Task[] = [];
-  const run = (key: string, deadline = never): Promise<number> =>
+  const run = (key: string, deadline = noDeadline): Promise<number> =>
     flights.run(key, {
       deadline,
       action: "load",

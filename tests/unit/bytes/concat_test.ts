@@ -15,13 +15,13 @@ test("concatBytes() copies its arguments into a new array", () => {
 });
 
 test("copyBytes() returns a plain copy of a view or a subclass", () => {
-  class Shared extends Uint8Array {
+  class ViewSlicingArray extends Uint8Array {
     // Returns a view instead of a copy, as Node's Buffer does.
     override slice(start?: number, end?: number): Uint8Array<ArrayBuffer> {
       return new Uint8Array(this.buffer as ArrayBuffer).subarray(start, end);
     }
   }
-  const source = Shared.from([1, 2, 3]);
+  const source = ViewSlicingArray.from([1, 2, 3]);
   const copy = copyBytes(source);
   source[0] = 9;
   assert.deepEqual(copy, Uint8Array.of(1, 2, 3));

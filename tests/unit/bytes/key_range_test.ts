@@ -100,10 +100,10 @@ test("[TXN-156] keyAfter() returns the immediate successor", () => {
 });
 
 test("underPrefix() preserves range membership and excludes keys outside the prefix", () => {
-  fc.assert(fc.property(shortKeys(), ranges(), shortKeys(), shortKeys(), (prefix, range, key, foreign) => {
+  fc.assert(fc.property(shortKeys(), ranges(), shortKeys(), shortKeys(), (prefix, range, key, otherKey) => {
     const prefixedRange = underPrefix(prefix, range);
     assert.equal(contains(prefixedRange, Uint8Array.of(...prefix, ...key)), contains(range, key));
-    if (!startsWith(foreign, prefix)) assert.equal(contains(prefixedRange, foreign), false);
+    if (!startsWith(otherKey, prefix)) assert.equal(contains(prefixedRange, otherKey), false);
   }));
 });
 

@@ -35,13 +35,13 @@ test("[KS-015] decodeBytes() reverses encodeBytes()", () => {
 });
 
 test("[KS-015] encoded keys preserve their order regardless of suffix", () => {
-  fc.assert(fc.property(keys(), keys(), keys(3), keys(3), (a, b, afterA, afterB) => {
+  fc.assert(fc.property(keys(), keys(), keys(3), keys(3), (a, b, suffixA, suffixB) => {
     const order = Math.sign(compareBytes(a, b));
     assert.equal(Math.sign(compareBytes(encodeBytes(a), encodeBytes(b))), order);
     if (order === 0) return;
     const suffixedOrder = compareBytes(
-      concatBytes(encodeBytes(a), afterA),
-      concatBytes(encodeBytes(b), afterB),
+      concatBytes(encodeBytes(a), suffixA),
+      concatBytes(encodeBytes(b), suffixB),
     );
     assert.equal(Math.sign(suffixedOrder), order);
   }));

@@ -8,13 +8,13 @@ import { parseHex } from "../../../src/bytes/hex.ts";
 import { ProtoReader } from "../../../src/bytes/reader.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-const reader = (digits: string) => new ProtoReader(parseHex(digits));
-const uint64s = () => fc.oneof(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), edges());
+const reader = (hexDigits: string) => new ProtoReader(parseHex(hexDigits));
+const uint64s = () => fc.oneof(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), boundaryValues());
 
 // Generates 2^n and 2^n ± 1, where the varint length changes or the low 32 bits overflow.
-function edges(): fc.Arbitrary<bigint> {
-  const around = fc.tuple(fc.integer({ min: 0, max: 64 }), fc.constantFrom(-1n, 0n, 1n));
-  return around.map(([bits, off]) => 2n ** BigInt(bits) + off).filter((value) =>
+function boundaryValues(): fc.Arbitrary<bigint> {
+  const nearPowersOfTwo = fc.tuple(fc.integer({ min: 0, max: 64 }), fc.constantFrom(-1n, 0n, 1n));
+  return nearPowersOfTwo.map(([bits, delta]) => 2n ** BigInt(bits) + delta).filter((value) =>
     value >= 0n && value < 2n ** 64n
   );
 }
@@ -23,16 +23,16 @@ test("varint64(), varintNumber() and varint32() decode the output of protobuf's 
   fc.assert(
     fc.property(uint64s(), (value) => {
       const bytes = new BinaryWriter().uint64(value).finish();
-      const [wide, exact, low, skipped] = [
+      const [bigintReader, exact, low, skipped] = [
         new ProtoReader(bytes),
         new ProtoReader(bytes),
         new ProtoReader(bytes),
         new ProtoReader(bytes),
       ];
-      assert.equal(wide.varint64(), value);
+      assert.equal(bigintReader.varint64(), value);
       assert.equal(low.varint32(), Number(value & 0xffffffffn));
       skipped.skip(0);
-      for (const usedReader of [wide, low, skipped]) assert.equal(usedReader.pos, bytes.length);
+      for (const usedReader of [bigintReader, low, skipped]) assert.equal(usedReader.pos, bytes.length);
       if (value <= BigInt(Number.MAX_SAFE_INTEGER)) {
         assert.equal(exact.varintNumber(), Number(value));
         assert.equal(exact.pos, bytes.length);
@@ -66,7 +66,7 @@ test("non-minimal varints are accepted", () => {
 test("every read method rejects truncated varints and varints over 10 bytes", () => {
   const reads = ["varint32", "varint64", "varintNumber", "bool", "int64", "tag", "bytes", "enter"] as const;
   for (
-    const digits of [
+    const hexDigits of [
       "",
       "80",
       "ffffff",
@@ -76,8 +76,10 @@ test("every read method rejects truncated varints and varints over 10 bytes", ()
       "8080808080808080808001",
     ]
   ) {
-    for (const read of reads) throwsKind(() => reader(digits)[read](), "protocol", `${read} of ${digits}`);
-    throwsKind(() => reader(digits).skip(0), "protocol");
+    for (const read of reads) {
+      throwsKind(() => reader(hexDigits)[read](), "protocol", `${read} of ${hexDigits}`);
+    }
+    throwsKind(() => reader(hexDigits).skip(0), "protocol");
   }
 });
 
@@ -91,7 +93,7 @@ test("bool() is true if any of the 64 bits is set", () => {
 test("tag() returns the field number and wire type, and rejects field 0", () => {
   assert.equal(reader("0a").tag(), (1 << 3) | 2);
   assert.equal(reader("f8ffffff0f").tag(), ((2 ** 29 - 1) << 3) >>> 0);
-  for (const digits of ["00", "02", "07"]) throwsKind(() => reader(digits).tag(), "protocol");
+  for (const hexDigits of ["00", "02", "07"]) throwsKind(() => reader(hexDigits).tag(), "protocol");
 });
 
 test("double() reads little-endian values at unaligned offsets", () => {
@@ -204,11 +206,18 @@ test("bytes() returns a plain Uint8Array even if the input is a subclass such as
 
 test("a length prefix beyond the end of the input is rejected, not truncated to 32 bits", () => {
   for (
-    const digits of ["01", "02aa", "ffffffff0f00", "ffffffff07", "80808080808001aa", "ffffffffffffffffff01"]
+    const hexDigits of [
+      "01",
+      "02aa",
+      "ffffffff0f00",
+      "ffffffff07",
+      "80808080808001aa",
+      "ffffffffffffffffff01",
+    ]
   ) {
-    throwsKind(() => reader(digits).bytes(), "protocol", digits);
-    throwsKind(() => reader(digits).enter(), "protocol", digits);
-    throwsKind(() => reader(digits).skip(2), "protocol", digits);
+    throwsKind(() => reader(hexDigits).bytes(), "protocol", hexDigits);
+    throwsKind(() => reader(hexDigits).enter(), "protocol", hexDigits);
+    throwsKind(() => reader(hexDigits).skip(2), "protocol", hexDigits);
   }
 });
 

@@ -64,8 +64,8 @@ test("toBytes() accepts strings and bytes, and throws a TypeError otherwise", ()
 });
 
 test("toBytes() accepts a Uint8Array from another realm", () => {
-  const foreign: Uint8Array = runInNewContext("Uint8Array.of(1, 2, 3).subarray(1)");
-  const bytes = toBytes(foreign);
+  const crossRealmBytes: Uint8Array = runInNewContext("Uint8Array.of(1, 2, 3).subarray(1)");
+  const bytes = toBytes(crossRealmBytes);
   assert.ok(bytes instanceof Uint8Array);
   assert.deepEqual(bytes, Uint8Array.of(2, 3));
 });

@@ -10,31 +10,34 @@ import { ProtoWriter, varintSize } from "../../../src/bytes/writer.ts";
 import { keys, texts } from "../../helpers/arbitraries.ts";
 
 /** The same write applied to `ProtoWriter` and to the reference `BinaryWriter`. */
-type Step = { readonly ours: (w: ProtoWriter) => unknown; readonly theirs: (w: BinaryWriter) => unknown };
+type Step = {
+  readonly write: (w: ProtoWriter) => unknown;
+  readonly writeReference: (w: BinaryWriter) => unknown;
+};
 
 function steps(): fc.Arbitrary<Step> {
   const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
   const int64 = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
   const int32 = fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 });
-  const big = fc.integer({ min: 0, max: 700 }).map((length) => new Uint8Array(length).fill(0xab));
+  const largeBytes = fc.integer({ min: 0, max: 700 }).map((length) => new Uint8Array(length).fill(0xab));
   return fc.oneof(
     fc.tuple(fc.integer({ min: 1, max: 2 ** 29 - 1 }), fc.constantFrom(0, 1, 2, 5)).map((
       [field, type],
     ): Step => ({
-      ours: (w) => w.tag(field, type),
-      theirs: (w) => w.tag(field, type),
+      write: (w) => w.tag(field, type),
+      writeReference: (w) => w.tag(field, type),
     })),
-    fc.maxSafeNat().map((v): Step => ({ ours: (w) => w.varint(v), theirs: (w) => w.uint64(v) })),
-    fc.nat(300).map((v): Step => ({ ours: (w) => w.varint(v), theirs: (w) => w.uint32(v) })),
-    uint64.map((v): Step => ({ ours: (w) => w.varint64(v), theirs: (w) => w.uint64(v) })),
-    int64.map((v): Step => ({ ours: (w) => w.int64(v), theirs: (w) => w.int64(v) })),
-    int32.map((v): Step => ({ ours: (w) => w.int32(v), theirs: (w) => w.int32(v) })),
-    uint64.map((v): Step => ({ ours: (w) => w.fixed64(v), theirs: (w) => w.fixed64(v) })),
-    fc.double().map((v): Step => ({ ours: (w) => w.double(v), theirs: (w) => w.double(v) })),
-    fc.boolean().map((v): Step => ({ ours: (w) => w.bool(v), theirs: (w) => w.bool(v) })),
-    texts().map((v): Step => ({ ours: (w) => w.string(v), theirs: (w) => w.string(v) })),
-    keys(100).map((v): Step => ({ ours: (w) => w.bytes(v), theirs: (w) => w.bytes(v) })),
-    big.map((v): Step => ({ ours: (w) => w.raw(v), theirs: (w) => w.raw(v) })),
+    fc.maxSafeNat().map((v): Step => ({ write: (w) => w.varint(v), writeReference: (w) => w.uint64(v) })),
+    fc.nat(300).map((v): Step => ({ write: (w) => w.varint(v), writeReference: (w) => w.uint32(v) })),
+    uint64.map((v): Step => ({ write: (w) => w.varint64(v), writeReference: (w) => w.uint64(v) })),
+    int64.map((v): Step => ({ write: (w) => w.int64(v), writeReference: (w) => w.int64(v) })),
+    int32.map((v): Step => ({ write: (w) => w.int32(v), writeReference: (w) => w.int32(v) })),
+    uint64.map((v): Step => ({ write: (w) => w.fixed64(v), writeReference: (w) => w.fixed64(v) })),
+    fc.double().map((v): Step => ({ write: (w) => w.double(v), writeReference: (w) => w.double(v) })),
+    fc.boolean().map((v): Step => ({ write: (w) => w.bool(v), writeReference: (w) => w.bool(v) })),
+    texts().map((v): Step => ({ write: (w) => w.string(v), writeReference: (w) => w.string(v) })),
+    keys(100).map((v): Step => ({ write: (w) => w.bytes(v), writeReference: (w) => w.bytes(v) })),
+    largeBytes.map((v): Step => ({ write: (w) => w.raw(v), writeReference: (w) => w.raw(v) })),
   );
 }
 
@@ -45,21 +48,21 @@ function messages(depth = 3): fc.Arbitrary<Step> {
     arbitrary: fc.tuple(messages(depth - 1), fc.constantFrom(0, 127, 128, 20_000)).map((
       [inner, expected],
     ): Step => ({
-      ours: (w) => {
+      write: (w) => {
         const mark = w.fork(expected);
-        inner.ours(w);
+        inner.write(w);
         w.join(mark);
       },
-      theirs: (w) => {
+      writeReference: (w) => {
         w.fork();
-        inner.theirs(w);
+        inner.writeReference(w);
         w.join();
       },
     })),
   });
   return fc.array(step, { maxLength: 12 }).map((parts): Step => ({
-    ours: (w) => parts.forEach((part) => part.ours(w)),
-    theirs: (w) => parts.forEach((part) => part.theirs(w)),
+    write: (w) => parts.forEach((part) => part.write(w)),
+    writeReference: (w) => parts.forEach((part) => part.writeReference(w)),
   }));
 }
 
@@ -68,19 +71,19 @@ test("ProtoWriter matches BinaryWriter for any chunk size", () => {
   fc.assert(
     fc.property(fc.array(messages(), { maxLength: 4 }), chunkBytes, (parts, size) => {
       const writer = new ProtoWriter(size);
-      const finished: Uint8Array[] = [];
+      const finishedMessages: Uint8Array[] = [];
       const expected: Uint8Array[] = [];
       for (const part of parts) {
         const reference = new BinaryWriter();
-        part.ours(writer);
-        part.theirs(reference);
+        part.write(writer);
+        part.writeReference(reference);
         const message = reference.finish();
         assert.equal(writer.length, message.length);
-        finished.push(writer.finish());
+        finishedMessages.push(writer.finish());
         expected.push(message);
       }
       // Compare at the end, to detect a message that overwrites an earlier one.
-      assert.deepEqual(finished.map(hex), expected.map(hex));
+      assert.deepEqual(finishedMessages.map(hex), expected.map(hex));
     }),
     { numRuns: 500 },
   );

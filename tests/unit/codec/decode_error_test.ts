@@ -72,19 +72,21 @@ test("every transactional read of an undecodable value reports its full key, byt
 test("every read of an undecodable expiring entry reports its full key", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  const codes = defineExpiring({ prefix: "p/", ...CODECS });
-  await client.transaction((txn) => [txn, txn.sub("t/")].forEach((view) => codes.in(view).put("k", "bad")));
-  const view = codes.in((await client.snapshot()).sub("t/"));
+  const expiringCodes = defineExpiring({ prefix: "p/", ...CODECS });
+  await client.transaction((txn) =>
+    [txn, txn.sub("t/")].forEach((view) => expiringCodes.in(view).put("k", "bad"))
+  );
+  const view = expiringCodes.in((await client.snapshot()).sub("t/"));
   await assertDecodeErrors("t/p/k", [
     () => view.get("k"),
     () => view.batchGet(["k"]),
     () => view.scan({}).toArray(),
   ]);
-  await assertDecodeErrors("p/k", [() => codes.get(client, "k")]);
+  await assertDecodeErrors("p/k", [() => expiringCodes.get(client, "k")]);
   await client.transaction((txn) => txn.put("p/a", "no header"));
   const error = { name: "DecodeError", message: /expiry header/, key: codec.utf8.encode("p/a") };
-  await assert.rejects(codes.get(client, "a"), error);
-  await assert.rejects(codes.in(await client.snapshot()).scan({}).toArray(), error);
+  await assert.rejects(expiringCodes.get(client, "a"), error);
+  await assert.rejects(expiringCodes.in(await client.snapshot()).scan({}).toArray(), error);
 });
 
 test("every raw read of an undecodable value reports its full key, with the parser's error as the cause for JSON", async () => {

@@ -141,10 +141,10 @@ test("[KS-003] encoded keys never share memory with each other, the key or the c
 });
 
 test("[KS-004] decoding a key of another keyspace or mode throws a codec error that redacts the key", () => {
-  for (const foreign of ["780102046b", "780102026b", "720102036b", "780102", "78", "6b"]) {
-    const error = throwsKind(() => txn.decodeKey(b(foreign)), "codec");
-    assert.equal(error.message.includes(foreign), false);
-    throwsKind(() => txn.decodeRegionKey(encodeBytes(b(foreign))), "codec");
+  for (const foreignKey of ["780102046b", "780102026b", "720102036b", "780102", "78", "6b"]) {
+    const error = throwsKind(() => txn.decodeKey(b(foreignKey)), "codec");
+    assert.equal(error.message.includes(foreignKey), false);
+    throwsKind(() => txn.decodeRegionKey(encodeBytes(b(foreignKey))), "codec");
   }
 });
 

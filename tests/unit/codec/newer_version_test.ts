@@ -10,9 +10,9 @@ import { fault, Playground } from "../../../src/playground/mod.ts";
 import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 import { FIRST_SCHEMA, SECOND_SCHEMA, UPGRADES, type User } from "../../helpers/user_releases.ts";
 
-const FIRST = { key: codec.utf8, value: codec.json(FIRST_SCHEMA) };
-const SECOND = { key: codec.utf8, value: codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }) };
-const [oldSessions, newSessions] = [FIRST, SECOND].map((codecs) =>
+const V1_CODECS = { key: codec.utf8, value: codec.json(FIRST_SCHEMA) };
+const V2_CODECS = { key: codec.utf8, value: codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }) };
+const [oldSessions, newSessions] = [V1_CODECS, V2_CODECS].map((codecs) =>
   defineExpiring({ prefix: "s/", ...codecs })
 );
 const ADA = { name: "Ada" };
@@ -31,13 +31,13 @@ for (const [mode, options] of Object.entries(MODES)) {
   test(`a blind write to a view or an expiring entry cannot overwrite a newer schema version (${mode})`, () =>
     withAdapterFixture(async ({ client }) => {
       await client.transaction((txn) => {
-        txn.sub("t/u/", SECOND).put("a", ADA);
+        txn.sub("t/u/", V2_CODECS).put("a", ADA);
         newSessions?.in(txn.sub("t/")).put("a", ADA, { ttlMs: 3_600_000 });
       });
       const before = await scanAll(client);
       const writes: [string, (txn: Transaction) => void][] = [
-        ["t/u/a", (txn) => txn.sub("u/", FIRST).put("a", ADA)],
-        ["t/u/a", (txn) => txn.sub("u/", FIRST).delete("a")],
+        ["t/u/a", (txn) => txn.sub("u/", V1_CODECS).put("a", ADA)],
+        ["t/u/a", (txn) => txn.sub("u/", V1_CODECS).delete("a")],
         ["t/s/a", (txn) => oldSessions?.in(txn).put("a", ADA)],
         ["t/s/a", (txn) => oldSessions?.in(txn).delete("a")],
       ];
@@ -59,7 +59,7 @@ for (const [mode, options] of Object.entries(MODES)) {
   test(`a blind write replaces older schema versions, invalid values and expired entries (${mode})`, () =>
     withAdapterFixture(async ({ client, sleep }) => {
       await client.transaction((txn) => {
-        txn.sub("u/", FIRST).put("a", ADA);
+        txn.sub("u/", V1_CODECS).put("a", ADA);
         txn.put("u/b", "{");
         txn.put("s/b", "no header");
         newSessions?.in(txn).put("a", ADA, { ttlMs: 10 });
@@ -67,13 +67,13 @@ for (const [mode, options] of Object.entries(MODES)) {
       await sleep(1_000);
       await client.transaction(async (txn) => {
         for (const key of ["a", "b", "c", "a"]) {
-          txn.sub("u/", SECOND).put(key, ADA);
+          txn.sub("u/", V2_CODECS).put(key, ADA);
           oldSessions?.in(txn).put(key, ADA);
           await txn.ready();
         }
       }, options);
       const snapshot = await client.snapshot();
-      assert.equal((await snapshot.sub("u/", SECOND).scan({}).toArray()).length, 3);
+      assert.equal((await snapshot.sub("u/", V2_CODECS).scan({}).toArray()).length, 3);
       assert.equal((await oldSessions?.in(snapshot).scan({}).toArray())?.length, 3);
     }));
 }
@@ -82,50 +82,50 @@ test("a blind write cannot overwrite a newer schema version written after the tr
   withAdapterFixture(async ({ client }) => {
     for (const [key, kind] of [["unlocked", "write-conflict"], ["locked", "codec"]] as const) {
       await using txn = await client.begin({ mode: "pessimistic" });
-      await client.transaction((other) => other.sub("u/", SECOND).put(key, ADA));
+      await client.transaction((other) => other.sub("u/", V2_CODECS).put(key, ADA));
       if (key === "locked") await txn.lock([`u/${key}`]);
-      txn.sub("u/", FIRST).put(key, ADA);
+      txn.sub("u/", V1_CODECS).put(key, ADA);
       await assert.rejects(txn.commit(), { kind });
     }
   }));
 
 test("the schema version check skips rolled-back writes and writes without a codec", () =>
   withAdapterFixture(async ({ client }) => {
-    await client.transaction((txn) => ["a", "b"].forEach((key) => txn.sub("u/", SECOND).put(key, ADA)));
+    await client.transaction((txn) => ["a", "b"].forEach((key) => txn.sub("u/", V2_CODECS).put(key, ADA)));
     await client.transaction((txn) => {
       const before = txn.savepoint();
-      txn.sub("u/", FIRST).put("a", ADA);
+      txn.sub("u/", V1_CODECS).put("a", ADA);
       txn.rollbackTo(before);
       txn.delete("u/b");
     });
-    assert.deepEqual(await (await client.snapshot()).sub("u/", SECOND).scanKeys({}).toArray(), ["a"]);
+    assert.deepEqual(await (await client.snapshot()).sub("u/", V2_CODECS).scanKeys({}).toArray(), ["a"]);
   }));
 
 test("the schema version check takes one request for all keys, and none for keys already read or without a schema", () =>
-  withAdapterFixture(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, countRpcs }) => {
     const requests = async (body: (txn: Transaction) => unknown): Promise<number> =>
-      (await cost(() => client.transaction(body)))[1];
+      (await countRpcs(() => client.transaction(body)))[1];
     const keys = ["a", "b", "c"];
-    assert.equal(await requests((txn) => keys.forEach((key) => txn.sub("u/", FIRST).put(key, ADA))), 2);
+    assert.equal(await requests((txn) => keys.forEach((key) => txn.sub("u/", V1_CODECS).put(key, ADA))), 2);
     assert.equal(await requests((txn) => txn.sub("u/", { value: codec.json() }).put("a", ADA)), 1);
     const readAndWrite = async (txn: Transaction): Promise<void> => {
-      await txn.sub("u/", FIRST).get("a");
-      txn.sub("u/", FIRST).put("a", ADA);
+      await txn.sub("u/", V1_CODECS).get("a");
+      txn.sub("u/", V1_CODECS).put("a", ADA);
     };
     assert.equal(await requests(readAndWrite), 2);
   }));
 
-function inverted(inner: SchemaCodec<User, User>): Codec<User> {
+function invertingCodec(inner: SchemaCodec<User, User>): Codec<User> {
   const invert = (bytes: Uint8Array): Uint8Array => bytes.map((byte) => ~byte);
   return { encode: (user) => invert(inner.encode(user)), decode: (bytes) => inner.decode(invert(bytes)) };
 }
 
 test("a blind write through a wrapper codec that exposes its schema cannot overwrite a newer schema version", () =>
   withAdapterFixture(async ({ client }) => {
-    const [older, newer] = [FIRST, SECOND].map(({ key, value }) => ({
+    const [older, newer] = [V1_CODECS, V2_CODECS].map(({ key, value }) => ({
       key,
-      value: { ...inverted(value), schema: value.schema },
-    })) as [typeof FIRST, typeof FIRST];
+      value: { ...invertingCodec(value), schema: value.schema },
+    })) as [typeof V1_CODECS, typeof V1_CODECS];
     await client.transaction((txn) => {
       txn.sub("u/", newer).put("a", ADA);
       defineExpiring({ prefix: "s/", ...newer }).in(txn).put("a", ADA);
@@ -142,9 +142,9 @@ for (const [mode, options] of Object.entries(MODES)) {
   test(`a collection without indexes or a schema cannot overwrite a newer schema version (${mode})`, () =>
     withAdapterFixture(async ({ client }) => {
       const releases: [Codec<User>, Codec<User>][] = [
-        [codec.json(), SECOND.value],
+        [codec.json(), V2_CODECS.value],
         [codec.structured(), codec.structured(SECOND_SCHEMA, { upgrades: UPGRADES })],
-        [inverted(FIRST.value), inverted(SECOND.value)],
+        [invertingCodec(V1_CODECS.value), invertingCodec(V2_CODECS.value)],
       ];
       for (const [i, [older, value]] of releases.entries()) {
         await client.transaction((txn) => txn.sub(`${i}/u/`, { value }).put("a", ADA));
@@ -163,14 +163,14 @@ for (const [mode, options] of Object.entries(MODES)) {
 }
 
 test("a collection without indexes checks schema versions in one request, and skips the check for a scalar codec", () =>
-  withAdapterFixture(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, countRpcs }) => {
     const requests = [];
     for (const value of [codec.json<string>(), codec.utf8]) {
       const texts = defineCollection({ prefix: "t/", key: codec.utf8, value });
       const write = async (txn: Transaction): Promise<void> => {
         for (const key of ["a", "b", "c"]) await texts.in(txn).put(key, "v2:x");
       };
-      requests.push((await cost(() => client.transaction(write)))[1]);
+      requests.push((await countRpcs(() => client.transaction(write)))[1]);
     }
     assert.deepEqual(requests, [2, 1]);
   }));
@@ -187,7 +187,7 @@ test("put() on an atomic raw view does not overwrite a newer schema version, eve
     }],
   });
   const atomic = client.raw.atomic();
-  const [older, newer] = [atomic.sub("u/", FIRST), atomic.sub("u/", SECOND)];
+  const [older, newer] = [atomic.sub("u/", V1_CODECS), atomic.sub("u/", V2_CODECS)];
   await atomic.put("u/a", "{");
   await older.put("a", ADA);
   assert.deepEqual(await older.get("a"), ADA);
@@ -200,11 +200,11 @@ test("put() on an atomic raw view does not overwrite a newer schema version, eve
 
 test("an undecodable value can be replaced or deleted if no schema codec could have written it", () =>
   withAdapterFixture(async ({ client }) => {
-    const encrypted: Codec<string> = {
+    const encryptingCodec: Codec<string> = {
       encode: (text) => codec.utf8.encode(`v3:${text}`),
       decode: (bytes) => /^v3:(.*)/.exec(codec.utf8.decode(bytes))?.[1] ?? assert.fail("retired key"),
     };
-    for (const value of [encrypted, codec.json<string>(), codec.structured<string>()]) {
+    for (const value of [encryptingCodec, codec.json<string>(), codec.structured<string>()]) {
       for (const unique of [{}, { once: (text: string): string => text }]) {
         const texts = defineCollection({ prefix: "t/", key: codec.utf8, value, unique });
         await client.transaction((txn) => ["t/a", "t/b"].forEach((key) => txn.put(key, "v2:09af:77c1")));
@@ -219,18 +219,18 @@ test("an undecodable value can be replaced or deleted if no schema codec could h
   }));
 
 test("writes skip the version check if the codec's schema property is not a Standard Schema", () =>
-  withAdapterFixture(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, countRpcs }) => {
     for (const schema of [{ type: "record" }, "user.proto", undefined, null]) {
       const value = { ...codec.json<User>(), schema };
       const write = (txn: Transaction): void => txn.sub("u/", { value }).put("a", ADA);
-      assert.equal((await cost(() => client.transaction(write)))[1], 1);
+      assert.equal((await countRpcs(() => client.transaction(write)))[1], 1);
     }
   }));
 
 test("put() on an atomic raw view with a schema is retried after a lost response, and sets the TTL", async () => {
   await using cluster = await Playground.start({ apiVersion: "v1ttl" });
   await using client = await connect(cluster);
-  const users = client.raw.atomic().sub("u/", FIRST);
+  const users = client.raw.atomic().sub("u/", V1_CODECS);
   for (const isExecuted of [true, false]) {
     cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.resetConnection({ isExecuted }));
     await users.put("a", { name: `${isExecuted}` }, { ttlSeconds: isExecuted ? 1_000 : 0 });

@@ -121,10 +121,10 @@ test("structured() preserves an error's name, message, stack, cause and aggregat
   assert.deepEqual([decoded.name, decoded.message, decoded.stack], ["TypeError", "outer", error.stack]);
   assert.deepEqual(Object.keys(decoded), []);
 
-  class OwnError extends Error {
+  class CustomError extends Error {
     override readonly name = "OwnError";
   }
-  const custom = roundTrip(new OwnError("x")) as Error;
+  const custom = roundTrip(new CustomError("x")) as Error;
   assert.deepEqual([Object.getPrototypeOf(custom), custom.name, custom.message], [
     Error.prototype,
     "OwnError",
@@ -140,10 +140,13 @@ test("structured() preserves an error's name, message, stack, cause and aggregat
   const restored = roundTrip(cyclic) as Error;
   assert.equal((restored.cause as { error: Error }).error, restored);
 
-  const bare = new Error("bare");
-  delete bare.stack;
-  assert.equal(hex(codec.encode(bare)), "01d81b82" + "654572726f72" + "a1676d657373616765" + "6462617265");
-  assert.equal((roundTrip(bare) as Error).message, "bare");
+  const bareError = new Error("bare");
+  delete bareError.stack;
+  assert.equal(
+    hex(codec.encode(bareError)),
+    "01d81b82" + "654572726f72" + "a1676d657373616765" + "6462617265",
+  );
+  assert.equal((roundTrip(bareError) as Error).message, "bare");
 });
 
 test("structured() preserves dates to the millisecond over their whole range", () => {
@@ -192,10 +195,10 @@ test("structured() round-trips arbitrary supported values", () => {
 });
 
 test("structured() accepts cross-realm values and null-prototype objects", () => {
-  const foreign = runInNewContext(
+  const crossRealmValue = runInNewContext(
     `({ at: new Date(5), map: new Map([[1, [2]]]), bytes: new Uint8Array([1]), error: new TypeError("x") })`,
   );
-  const decoded = roundTrip(foreign) as {
+  const decoded = roundTrip(crossRealmValue) as {
     at: Date;
     map: Map<number, number[]>;
     bytes: Uint8Array;
@@ -259,14 +262,14 @@ test("structured() accepts 1,000 nesting levels and rejects more", () => {
     for (let i = 0; i < levels; i++) value = wrap(value);
     return value;
   };
-  const wraps: readonly ((inner: unknown) => unknown)[] = [
+  const wrappers: readonly ((inner: unknown) => unknown)[] = [
     (inner) => [inner],
     (inner) => ({ a: inner }),
     (inner) => new Map([[inner, 1]]),
     (inner) => new Set([inner]),
     (inner) => [inner, inner],
   ];
-  for (const wrap of wraps) {
+  for (const wrap of wrappers) {
     const value = nested(1_000, wrap);
     assert.deepEqual(codec.encode(roundTrip(value)), codec.encode(value));
     assert.throws(() => codec.encode(nested(1_001, wrap)), { name: "RangeError", message: /1000 levels/ });

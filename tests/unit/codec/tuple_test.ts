@@ -53,17 +53,17 @@ const GOLDEN: readonly (readonly [items: readonly TupleItem[], digits: string])[
 
 /** Generates nested items of every type, with bigints around each power of two. */
 function items(depth = 2): fc.Arbitrary<TupleItem> {
-  const aroundPower = fc.tuple(
+  const nearPowersOfTwo = fc.tuple(
     fc.integer({ min: 0, max: 80 }),
     fc.bigInt({ min: -2n, max: 2n }),
     fc.boolean(),
   )
-    .map(([bits, off, negative]) => (2n ** BigInt(bits) + off) * (negative ? -1n : 1n));
+    .map(([bits, delta, negative]) => (2n ** BigInt(bits) + delta) * (negative ? -1n : 1n));
   const flat = fc.oneof(
     fc.constant(null),
     keys(4),
     texts(),
-    aroundPower,
+    nearPowersOfTwo,
     fc.bigInt({ min: -(2n ** 100n), max: 2n ** 100n }),
     fc.double(),
     fc.boolean(),
@@ -194,10 +194,20 @@ test("a typed tuple codec checks item types at compile time", () => {
 });
 
 test("tuple() throws a TypeError for unsupported items", () => {
-  const holes = new Array(1);
-  const invalidInputs: unknown[] = [undefined, null, "a", b(1), { 0: "a", length: 1 }, [undefined], holes, [[
+  const sparseArray = new Array(1);
+  const invalidInputs: unknown[] = [
     undefined,
-  ]], [{}]];
+    null,
+    "a",
+    b(1),
+    { 0: "a", length: 1 },
+    [undefined],
+    sparseArray,
+    [[
+      undefined,
+    ]],
+    [{}],
+  ];
   for (const value of [...invalidInputs, [() => 1], [Symbol("s")], [new Date(0)], ["\ud800"]]) {
     assert.throws(() => anyTuple.encode(value as TupleItem[]), TypeError);
     assert.throws(() => anyTuple.rangeOfPrefix(value as TupleItem[]), TypeError);

@@ -21,9 +21,9 @@ import {
 const JSON_CODEC = codec.json<User>();
 const MODES = ["optimistic", "pessimistic"] as const;
 const ADA = { name: " Ada ", email: "Ada@x" };
-const TAKEN_BY_OTHER_CODEC = { name: "UniqueIndexError", message: /reindex\(\)/ };
+const UNIQUE_INDEX_ERROR = { name: "UniqueIndexError", message: /reindex\(\)/ };
 
-function mapped(
+function mappingCodec(
   inner: Codec<User>,
   read: (user: User) => User,
   write = (user: User): User => user,
@@ -31,12 +31,12 @@ function mapped(
   return { encode: (user) => inner.encode(write(user)), decode: (bytes) => read(inner.decode(bytes)) };
 }
 
-function scrambled(inner: Codec<User>): Codec<User> {
+function xorCodec(inner: Codec<User>): Codec<User> {
   const flip = (bytes: Uint8Array): Uint8Array => bytes.map((byte) => byte ^ 0xaa);
   return { encode: (user) => flip(inner.encode(user)), decode: (bytes) => inner.decode(flip(bytes)) };
 }
 
-function salted(inner: Codec<User>): Codec<User> {
+function saltedCodec(inner: Codec<User>): Codec<User> {
   let salt = 0;
   return {
     encode: (user) => Uint8Array.of(salt++, ...inner.encode(user)),
@@ -44,20 +44,26 @@ function salted(inner: Codec<User>): Codec<User> {
   };
 }
 
-const reversed = (user: User): User => ({ ...user, email: user.email && [...user.email].reverse().join("") });
-const NORMALIZING = mapped(JSON_CODEC, normalize);
+const reverseEmail = (user: User): User => ({
+  ...user,
+  email: user.email && [...user.email].reverse().join(""),
+});
+const NORMALIZING = mappingCodec(JSON_CODEC, normalize);
 const CHANGES: Record<string, [from: Codec<User>, to: Codec<User>]> = {
   "JSON to a schema": [JSON_CODEC, codec.json(SECOND_SCHEMA)],
   "JSON to version 2": [JSON_CODEC, codec.json(SECOND_SCHEMA, { upgrades: UPGRADES })],
   "JSON to a custom codec": [JSON_CODEC, NORMALIZING],
-  "JSON to a custom codec that drops a field": [JSON_CODEC, mapped(JSON_CODEC, ({ name }) => ({ name }))],
+  "JSON to a custom codec that drops a field": [
+    JSON_CODEC,
+    mappingCodec(JSON_CODEC, ({ name }) => ({ name })),
+  ],
   "a custom codec to a schema": [NORMALIZING, codec.json(FIRST_SCHEMA)],
   "a custom codec to JSON": [NORMALIZING, JSON_CODEC],
-  "one binary codec to another": [scrambled(JSON_CODEC), scrambled(NORMALIZING)],
-  "one randomized codec to another": [salted(JSON_CODEC), salted(NORMALIZING)],
+  "one binary codec to another": [xorCodec(JSON_CODEC), xorCodec(NORMALIZING)],
+  "one randomized codec to another": [saltedCodec(JSON_CODEC), saltedCodec(NORMALIZING)],
   "a binary codec to one that reads the same bytes differently": [
-    scrambled(JSON_CODEC),
-    scrambled(mapped(JSON_CODEC, reversed, reversed)),
+    xorCodec(JSON_CODEC),
+    xorCodec(mappingCodec(JSON_CODEC, reverseEmail, reverseEmail)),
   ],
 };
 
@@ -94,8 +100,8 @@ for (const [change, [from, to]] of Object.entries(CHANGES)) {
 const REJECTIONS: Record<string, [from: Codec<User>, to: Codec<User>]> = {
   "a schema": [JSON_CODEC, codec.json(SECOND_SCHEMA)],
   "a custom codec": [JSON_CODEC, NORMALIZING],
-  "a binary codec": [scrambled(JSON_CODEC), scrambled(NORMALIZING)],
-  "a codec of another format": [scrambled(JSON_CODEC), JSON_CODEC],
+  "a binary codec": [xorCodec(JSON_CODEC), xorCodec(NORMALIZING)],
+  "a codec of another format": [xorCodec(JSON_CODEC), JSON_CODEC],
 };
 
 for (const [name, [from, to]] of Object.entries(REJECTIONS)) {
@@ -138,8 +144,8 @@ test("a delete removes index entries that reindex() created with an intermediate
 test("a pessimistic delete removes index entries that another release wrote after the transaction began", () =>
   withAdapterFixture(async ({ client }) => {
     await using txn = await client.begin({ mode: "pessimistic" });
-    await client.transaction((other) => usersWith(scrambled(JSON_CODEC)).in(other).put("ada", ADA));
-    await usersWith(scrambled(NORMALIZING)).in(txn).delete("ada");
+    await client.transaction((other) => usersWith(xorCodec(JSON_CODEC)).in(other).put("ada", ADA));
+    await usersWith(xorCodec(NORMALIZING)).in(txn).delete("ada");
     await txn.commit();
     assert.deepEqual(await storedEntries(await client.snapshot()), []);
   }));
@@ -195,12 +201,12 @@ test("a release cannot claim a unique value that another release's codec derives
     );
   }));
 
-const DEFAULTING = mapped(JSON_CODEC, (user) => ({ email: `${user.name}@x`, ...user }));
+const DEFAULTING = mappingCodec(JSON_CODEC, (user) => ({ email: `${user.name}@x`, ...user }));
 const WITHOUT_DEFAULT: Record<string, [from: Codec<User>, to: Codec<User>]> = {
   "JSON": [DEFAULTING, JSON_CODEC],
   "a schema": [DEFAULTING, codec.json(FIRST_SCHEMA)],
-  "a binary codec": [scrambled(DEFAULTING), scrambled(JSON_CODEC)],
-  "a randomized codec": [salted(DEFAULTING), salted(JSON_CODEC)],
+  "a binary codec": [xorCodec(DEFAULTING), xorCodec(JSON_CODEC)],
+  "a randomized codec": [saltedCodec(DEFAULTING), saltedCodec(JSON_CODEC)],
 };
 
 for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
@@ -220,7 +226,7 @@ for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
             assert.equal(await items.byEmail.get("ada@x"), undefined);
           });
           if (action !== "delete") {
-            await assert.rejects(write((items) => items.put("eve", eve)), TAKEN_BY_OTHER_CODEC);
+            await assert.rejects(write((items) => items.put("eve", eve)), UNIQUE_INDEX_ERROR);
             await usersWith(to).reindex(client, { within });
           }
           await write((items) => items.put("eve", eve));
@@ -256,7 +262,7 @@ test("the previous release cannot claim a unique value that a downgrade omitted 
 
 test("after an interrupted reindex(), a record keeps the unique values of both releases", () =>
   withAdapterFixture(async ({ client }) => {
-    const releases = [scrambled(JSON_CODEC), scrambled(NORMALIZING)] as const;
+    const releases = [xorCodec(JSON_CODEC), xorCodec(NORMALIZING)] as const;
     await client.transaction((txn) => writerOf(releases[0], txn).put("ada", ADA));
     const onProgress = (): never => assert.fail("crashed");
     await assert.rejects(usersWith(releases[1]).reindex(client, { onProgress }), /crashed/);
@@ -297,7 +303,7 @@ test("a live record keeps a stored unique value that the codec strips or the ind
     });
     const eve = { ...ADA, name: "Eve" };
     await client.transaction(async (txn) => {
-      for (const value of [mapped(JSON_CODEC, strip), codec.json(schemaOf(strip))]) {
+      for (const value of [mappingCodec(JSON_CODEC, strip), codec.json(schemaOf(strip))]) {
         await assert.rejects(writerOf(value, txn).put("eve", eve), UniqueIndexError);
       }
       await assert.rejects(strict.in(txn).put("eve", eve), UniqueIndexError);
@@ -316,7 +322,7 @@ test("after normalization is removed from a codec, only a delete frees the old u
         const reuse = (): Promise<void> => items.put(`b${i}`, { name: "B", email: `a${i}@x` });
         if (next !== undefined) {
           await items.put(`a${i}`, next);
-          await assert.rejects(reuse, TAKEN_BY_OTHER_CODEC);
+          await assert.rejects(reuse, UNIQUE_INDEX_ERROR);
         }
         await items.delete(`a${i}`);
         assert.equal(await items.byEmail.get(`a${i}@x`), undefined);
@@ -406,10 +412,10 @@ test("a release never overwrites or deletes a record with a newer schema version
 
 test("a release whose codec wraps a schema codec does not overwrite a record with a newer schema version", () =>
   withAdapterFixture(async ({ client }) => {
-    const second = usersWith(scrambled(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES })));
+    const second = usersWith(xorCodec(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES })));
     await client.transaction((txn) => second.in(txn).put("ada", ADA));
     await client.transaction(async (txn) => {
-      const first = usersWith(scrambled(codec.json(FIRST_SCHEMA))).in(txn);
+      const first = usersWith(xorCodec(codec.json(FIRST_SCHEMA))).in(txn);
       await assert.rejects(first.put("ada", ADA), codec.DecodeError);
       await assert.rejects(first.delete("ada"), codec.DecodeError);
     });
@@ -434,8 +440,8 @@ test("values that resemble a version header can be replaced and deleted", () =>
 test("with opaque codecs and a large index, writes succeed and a delete frees the previous unique value", () =>
   withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
-    const before = usersWith(salted(JSON_CODEC));
-    const after = usersWith(salted(mapped(JSON_CODEC, reversed, reversed)));
+    const before = usersWith(saltedCodec(JSON_CODEC));
+    const after = usersWith(saltedCodec(mappingCodec(JSON_CODEC, reverseEmail, reverseEmail)));
     await client.transaction(async (txn) => {
       for (const key of ["a", "b", "c"]) await before.in(txn).put(key, { name: "N", email: `${key}@x` });
     });
@@ -445,7 +451,7 @@ test("with opaque codecs and a large index, writes succeed and a delete frees th
       await items.put("b", { name: "N", email: "other@x" });
       await items.put("c", { name: "N" });
       for (const key of ["b", "c"]) {
-        await assert.rejects(items.put("new", { name: "N", email: `${key}@x` }), TAKEN_BY_OTHER_CODEC);
+        await assert.rejects(items.put("new", { name: "N", email: `${key}@x` }), UNIQUE_INDEX_ERROR);
         await items.delete(key);
       }
       for (const key of ["a", "b", "c"]) {
@@ -458,9 +464,9 @@ test("with opaque codecs and a large index, writes succeed and a delete frees th
 test("a write that cannot locate its old entry in a large index is rejected, unless the stored value is undecodable", () =>
   withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
-    const after = usersWith(scrambled(NORMALIZING));
+    const after = usersWith(xorCodec(NORMALIZING));
     await client.transaction(async (txn) => {
-      const before = usersWith(scrambled(JSON_CODEC)).in(txn);
+      const before = usersWith(xorCodec(JSON_CODEC)).in(txn);
       await before.put("ada", ADA);
       await before.put("bad", { name: "", email: "bad@x" });
       await usersWith(JSON_CODEC).in(txn).put("json", { name: "J", email: "Json@x" });
@@ -487,13 +493,13 @@ function fillEmailIndex(client: Client): Promise<void> {
 }
 
 test("with a schema, put() takes one read and update() takes two if the index entries are unchanged", () =>
-  withAdapterFixture(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, countRpcs }) => {
     const users = usersWith(codec.json(SECOND_SCHEMA));
     const put = (): Promise<void> => client.transaction((txn) => users.in(txn).put("bob", { name: "Bob" }));
-    assert.deepEqual([(await cost(put))[1], (await cost(put))[1]], [2, 2]);
+    assert.deepEqual([(await countRpcs(put))[1], (await countRpcs(put))[1]], [2, 2]);
     const update = (): Promise<unknown> =>
       client.transaction((txn) => users.in(txn).update("bob", (user) => user && { ...user, visits: 1 }));
-    assert.equal((await cost(update))[1], 3);
+    assert.equal((await countRpcs(update))[1], 3);
   }));
 
 test("after reverting to a plain codec, update() restores the unique index entry of an unchanged value", () =>

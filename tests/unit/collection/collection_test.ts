@@ -63,14 +63,14 @@ test("the next write or reindex() repairs the index after a write that bypassed 
     const view = books.in(await client.snapshot());
     return [(await view.byIsbn.get("1"))?.key, (await view.byIsbn.get("2"))?.key];
   };
-  const writeBypassing = (isbn: string): Promise<void> =>
+  const writeBypassingIndexes = (isbn: string): Promise<void> =>
     client.transaction((txn) => txn.sub("book/", codecs).put(1n, { ...book, isbn }));
   await client.transaction((txn) => books.in(txn).put(1n, book));
-  await writeBypassing("2");
+  await writeBypassingIndexes("2");
   assert.deepEqual(await indexedKeys(), [undefined, undefined]);
   await client.transaction((txn) => books.in(txn).put(1n, book));
   assert.deepEqual(await indexedKeys(), [1n, undefined]);
-  await writeBypassing("2");
+  await writeBypassingIndexes("2");
   assert.deepEqual(await books.reindex(client), { entries: 1, added: 1, removed: 1 });
   assert.deepEqual(await indexedKeys(), [undefined, 1n]);
 });

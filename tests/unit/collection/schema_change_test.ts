@@ -20,9 +20,9 @@ const users = defineCollection({
   indexes: { byCity: (user) => [user.city, user.age as number] },
   unique: { byEmail: (user) => user.email },
 });
-const GOOD = { city: "Rome", age: 1 };
-const UNINDEXABLE = [{ city: "Rome" }, { ...GOOD, city: "x".repeat(9_000) }, {
-  ...GOOD,
+const VALID_USER = { city: "Rome", age: 1 };
+const UNINDEXABLE = [{ city: "Rome" }, { ...VALID_USER, city: "x".repeat(9_000) }, {
+  ...VALID_USER,
   email: "x".repeat(9_000),
 }];
 
@@ -55,7 +55,7 @@ test("reindex() indexes valid records and reports the others as skipped", () =>
   withAdapterFixture(async ({ client, warnings }) => {
     const first = defineCollection({ ...BASE, indexes: { byCity: (user) => user.city.length } });
     await client.transaction(async (txn) => {
-      for (const [i, user] of [...UNINDEXABLE, GOOD].entries()) await first.in(txn).put(`u${i}`, user);
+      for (const [i, user] of [...UNINDEXABLE, VALID_USER].entries()) await first.in(txn).put(`u${i}`, user);
       txn.put("user/z", "not JSON");
     });
     assert.deepEqual(await users.in(await client.snapshot()).byCity.scan({}).toArray(), []);
@@ -73,15 +73,18 @@ test("reindex() indexes valid records and reports the others as skipped", () =>
 test("reindex() reports duplicates in a new unique index, and the duplicate records can still be updated", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction(async (txn) => {
-      for (const key of ["a", "b", "c"]) await unindexed.in(txn).put(key, { ...GOOD, email: "same" });
+      for (const key of ["a", "b", "c"]) await unindexed.in(txn).put(key, { ...VALID_USER, email: "same" });
     });
     const error = await users.reindex(client).catch((error) => error);
     assert.ok(error instanceof UniqueIndexError);
     assert.deepEqual(error.skipped?.map(({ key }) => key), ["b", "c"]);
     await client.transaction(async (txn) => {
-      await users.in(txn).put("b", { ...GOOD, email: "same", visits: 1 });
-      await users.in(txn).put("b", { ...GOOD, email: "other" });
-      await assert.rejects(users.in(txn).update("b", () => ({ ...GOOD, email: "same" })), UniqueIndexError);
+      await users.in(txn).put("b", { ...VALID_USER, email: "same", visits: 1 });
+      await users.in(txn).put("b", { ...VALID_USER, email: "other" });
+      await assert.rejects(
+        users.in(txn).update("b", () => ({ ...VALID_USER, email: "same" })),
+        UniqueIndexError,
+      );
       await users.in(txn).delete("c");
     });
     assert.deepEqual(await users.reindex(client), { entries: 2, added: 0, removed: 0 });
@@ -90,7 +93,7 @@ test("reindex() reports duplicates in a new unique index, and the duplicate reco
 test("reindex() finishes although its first 15 commits race with a writer", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction(async (txn) => {
-      for (let i = 10; i < 40; i++) await unindexed.in(txn).put(`u${i}`, GOOD);
+      for (let i = 10; i < 40; i++) await unindexed.in(txn).put(`u${i}`, VALID_USER);
     });
     let next = 10;
     const racingRunner: TransactionRunner = {
@@ -99,7 +102,9 @@ test("reindex() finishes although its first 15 commits race with a writer", () =
         client.transaction(async (txn) => {
           const result = await body(txn);
           const key = `u${next++}`;
-          if (next <= 25) await client.transaction((other) => users.in(other).put(key, { ...GOOD, age: 2 }));
+          if (next <= 25) {
+            await client.transaction((other) => users.in(other).put(key, { ...VALID_USER, age: 2 }));
+          }
           return result;
         }, options),
     };
@@ -108,12 +113,12 @@ test("reindex() finishes although its first 15 commits race with a writer", () =
   }));
 
 test("an update that changes no index takes one read and one commit, plus one read to verify a unique index entry", () =>
-  withAdapterFixture(async ({ client, cost }) => {
-    await client.transaction((txn) => users.in(txn).put("a", GOOD));
-    await client.transaction((txn) => users.in(txn).put("b", { ...GOOD, email: "b" }));
+  withAdapterFixture(async ({ client, countRpcs }) => {
+    await client.transaction((txn) => users.in(txn).put("a", VALID_USER));
+    await client.transaction((txn) => users.in(txn).put("b", { ...VALID_USER, email: "b" }));
     const update = (key: string) => (): Promise<unknown> =>
       client.transaction((txn) => users.in(txn).update(key, (user) => user && { ...user, visits: 1 }));
-    assert.deepEqual([await cost(update("a")), await cost(update("b"))], [[2, 2], [2, 3]]);
+    assert.deepEqual([await countRpcs(update("a")), await countRpcs(update("b"))], [[2, 2], [2, 3]]);
   }));
 
 test("find() matches the exact index value, and accepts the prefix scan cursors of earlier releases", () =>

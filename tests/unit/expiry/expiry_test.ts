@@ -10,14 +10,14 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
 import { hex } from "../../../src/bytes/hex.ts";
 
-const codes = defineExpiring({ prefix: "c/", key: codec.utf8, value: codec.utf8 });
+const expiringCodes = defineExpiring({ prefix: "c/", key: codec.utf8, value: codec.utf8 });
 
 test("expiring entries are stored in the documented format", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.transaction((txn) => {
-    codes.in(txn).put("a", "x");
-    codes.in(txn).put("b", "y", { expiresAtMs: 30_001 });
+    expiringCodes.in(txn).put("a", "x");
+    expiringCodes.in(txn).put("b", "y", { expiresAtMs: 30_001 });
   });
   const stored = await (await client.snapshot()).scan({}).toArray();
   assert.deepEqual(stored.map(({ key, value }) => [hex(key), hex(value)]), [
@@ -33,14 +33,14 @@ test("a sweeper removes expired entries after a failed run, and stops when close
   const environment = { clock: new ManualClock(), random: new SeededRandom(1) };
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  await client.transaction((txn) => codes.in(txn).put("a", "x", { expiresAtMs: 1 }));
+  await client.transaction((txn) => expiringCodes.in(txn).put("a", "x", { expiresAtMs: 1 }));
   // Reads through `codes` hide expired entries, so count the stored keys: the entry and its index key.
   const storedKeys = async (): Promise<number> => (await (await client.snapshot()).scan({}).toArray()).length;
   assert.equal(await storedKeys(), 2);
   const errors: unknown[] = [];
   let runs = 0;
   const swept = Promise.withResolvers<void>();
-  const sweeper = codes.startSweeper({
+  const sweeper = expiringCodes.startSweeper({
     transaction: (body, options) => {
       if (runs++ === 0) return Promise.reject(new Error("no"));
       const result = client.transaction(body, options);
@@ -65,18 +65,18 @@ test("expiring entries reject invalid options and values without an expiry heade
   const conflictingOptions = { ttlMs: 1, expiresAtMs: 1 };
   await client.transaction((txn) => {
     assert.throws(
-      () => codes.in(txn).put("a", "x", conflictingOptions),
+      () => expiringCodes.in(txn).put("a", "x", conflictingOptions),
       /"ttlMs" together with "expiresAtMs"/,
     );
-    assert.throws(() => codes.in(txn).put("a", "x", { ttlMs: -1 }), RangeError);
-    assert.throws(() => codes.in(txn).put("a", "x", { ttlMs: NaN }), RangeError);
-    assert.throws(() => codes.in(txn).put("a", "x", { ttl: 1 } as object), TypeError);
+    assert.throws(() => expiringCodes.in(txn).put("a", "x", { ttlMs: -1 }), RangeError);
+    assert.throws(() => expiringCodes.in(txn).put("a", "x", { ttlMs: NaN }), RangeError);
+    assert.throws(() => expiringCodes.in(txn).put("a", "x", { ttl: 1 } as object), TypeError);
   });
-  assert.throws(() => codes.in(client.raw as never), TypeError);
+  assert.throws(() => expiringCodes.in(client.raw as never), TypeError);
   const overlappingDefinition = { key: codec.utf8, value: codec.utf8, prefix: "a/", indexPrefix: "a/i/" };
   assert.throws(() => defineExpiring(overlappingDefinition), RangeError);
   await client.transaction((txn) => txn.put("c/odd", "text"));
-  await assert.rejects(codes.in(await client.snapshot()).get("odd"), { kind: "codec" });
+  await assert.rejects(expiringCodes.in(await client.snapshot()).get("odd"), { kind: "codec" });
 });
 
 test("entries do not expire early if the local clock is ahead of PD", async () => {
@@ -84,10 +84,10 @@ test("entries do not expire early if the local clock is ahead of PD", async () =
   await using cluster = await Playground.start({ clock });
   await using client = await connect(cluster);
   await client.transaction((txn) => {
-    codes.in(txn).put("a", "x", { ttlMs: 60_000 });
-    codes.in(txn).put("b", "y", { ttlMs: 0 });
+    expiringCodes.in(txn).put("a", "x", { ttlMs: 60_000 });
+    expiringCodes.in(txn).put("b", "y", { ttlMs: 0 });
   });
-  const read = async (key: string): Promise<string | undefined> => await codes.get(client, key);
+  const read = async (key: string): Promise<string | undefined> => await expiringCodes.get(client, key);
   assert.deepEqual([await read("a"), await read("b"), await read("c")], ["x", undefined, undefined]);
   using kv = openKv(client, { sweepEveryMs: 0 });
   await kv.set(["a"], 1, { expireIn: 60_000 });
@@ -106,9 +106,9 @@ test("a sweep reads values in small batches to bound memory", async () => {
   await client.transaction((txn) => {
     // Equal byte sums put all keys in the same index shard.
     for (let i = 0; i < 90; i++) {
-      codes.in(txn).put(String.fromCharCode(33 + i, 126 - i), "x", { expiresAtMs: 1 });
+      expiringCodes.in(txn).put(String.fromCharCode(33 + i, 126 - i), "x", { expiresAtMs: 1 });
     }
   });
-  assert.deepEqual(await codes.sweep(client), { removed: 90 });
+  assert.deepEqual(await expiringCodes.sweep(client), { removed: 90 });
   assert.deepEqual(sizes, [32, 32, 26]);
 });

@@ -32,7 +32,7 @@ import { readPem } from "../../../src/rpc/http2/pem.ts";
 import { SeededRandom } from "../../../src/testing/mod.ts";
 import { arbitraryMessage } from "../../helpers/arbitraries.ts";
 import { createAuthority } from "../../helpers/certificates.ts";
-import { mutated } from "../../helpers/mutations.ts";
+import { randomMutation } from "../../helpers/mutations.ts";
 import { forEachSeed } from "../../simulation/seeds.ts";
 
 interface Target {
@@ -62,11 +62,11 @@ function textTarget(samples: readonly string[], read: (text: string) => unknown)
 
 async function parseInHalves<T>(text: string, parser: RecordParser<T>): Promise<void> {
   const half = text.length >> 1;
-  const pieces = async function* (): AsyncGenerator<string, void, undefined> {
+  const chunks = async function* (): AsyncGenerator<string, void, undefined> {
     yield text.slice(0, half);
     yield text.slice(half);
   };
-  for await (const _ of parseRecords(pieces(), parser));
+  for await (const _ of parseRecords(chunks(), parser));
 }
 
 const { cert, key } = createAuthority().issue();
@@ -178,7 +178,7 @@ for (const [name, { samples, read, mayFail = false }] of Object.entries(TARGETS)
       const random = new SeededRandom(seed);
       const before = usedBytes();
       for (let i = 0; i < INPUTS; i++) {
-        const bytes = mutated(random, validInputs);
+        const bytes = randomMutation(random, validInputs);
         try {
           await read(bytes);
         } catch (error) {

@@ -39,20 +39,20 @@ function moduleOf(exports: Readonly<Record<string, unknown>>): Module {
 }
 
 function fieldLine(field: DescField): string {
-  const words = [`${field.number}`, field.name, cardinalityWords(field)];
-  if (field.proto.proto3Optional) words.push("explicit");
-  else if (field.oneof !== undefined) words.push("oneof", field.oneof.name);
-  if (field.fieldKind === "list" && field.packed) words.push("packed");
-  if (field.deprecated) words.push("deprecated");
-  return words.join(" ");
+  const tokens = [`${field.number}`, field.name, formatCardinality(field)];
+  if (field.proto.proto3Optional) tokens.push("explicit");
+  else if (field.oneof !== undefined) tokens.push("oneof", field.oneof.name);
+  if (field.fieldKind === "list" && field.packed) tokens.push("packed");
+  if (field.deprecated) tokens.push("deprecated");
+  return tokens.join(" ");
 }
 
-function cardinalityWords(field: DescField): string {
-  if (field.fieldKind === "map") return `map ${scalarName(field.mapKey)} ${typeWords(field)}`;
-  return `${field.fieldKind === "list" ? "repeated" : "singular"} ${typeWords(field)}`;
+function formatCardinality(field: DescField): string {
+  if (field.fieldKind === "map") return `map ${scalarName(field.mapKey)} ${formatFieldType(field)}`;
+  return `${field.fieldKind === "list" ? "repeated" : "singular"} ${formatFieldType(field)}`;
 }
 
-function typeWords(field: DescField): string {
+function formatFieldType(field: DescField): string {
   if (field.scalar !== undefined) return scalarName(field.scalar);
   if (field.message !== undefined) return `message ${field.message.typeName}`;
   return `enum ${field.enum?.typeName}`;

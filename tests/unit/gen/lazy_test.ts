@@ -38,14 +38,14 @@ const KINDS = {
 describe("lazy descriptors", () => {
   for (const [kind, make] of Object.entries(KINDS)) {
     test(`a lazy ${kind} descriptor matches the eager one, regardless of which field is read first`, () => {
-      const want = make(library);
-      for (const field of Object.keys(want)) {
+      const expected = make(library);
+      for (const field of Object.keys(expected)) {
         const desc = make(lazy);
         assert.deepEqual(Object.keys(desc), [], "built before the first access");
         const read = (target: object): unknown => Reflect.get(target, field);
-        assert.equal(typeof read(desc), typeof read(want), field);
-        assert.deepEqual(Object.keys(desc), Object.keys(want));
-        assert.equal(String(desc), String(want));
+        assert.equal(typeof read(desc), typeof read(expected), field);
+        assert.deepEqual(Object.keys(desc), Object.keys(expected));
+        assert.equal(String(desc), String(expected));
       }
     });
   }

@@ -57,13 +57,13 @@ for (const server of ["store", "PD"]) {
 }
 
 test("an idle queue listener sends no requests, but still receives delayed messages and messages committed late", () =>
-  withKv(async ({ kv, remote, client, sleep, cost }) => {
+  withKv(async ({ kv, remote, client, sleep, countRpcs }) => {
     const received: unknown[] = [];
     const listenPromise = kv.listenQueue((value) => void received.push(value));
     const commit = await prepareMessage(client, "late");
     await remote.enqueue("delayed", { delay: 40_000 });
     await sleep(10_000);
-    assert.deepEqual(await cost(() => sleep(10_000)), [0, 0]);
+    assert.deepEqual(await countRpcs(() => sleep(10_000)), [0, 0]);
     await commit();
     await sleep(19_000);
     assert.deepEqual(received, ["late"]);
@@ -129,9 +129,9 @@ test("a slow handler keeps its lease, and its exception is logged", () =>
 test("closing the client during a poll does not consume a delivery attempt", () =>
   withKv(async ({ kv, client, remote, sleep }) => {
     await kv.enqueue("once", { backoffSchedule: [] });
-    const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
+    const closingListener = kv.listenQueue(() => assert.fail("delivered after close()"));
     kv.close();
-    await Promise.all([client.close(), closing]);
+    await Promise.all([client.close(), closingListener]);
     const received: unknown[] = [];
     const listenPromise = remote.listenQueue((value) => void received.push(value));
     await sleep(500);
@@ -152,17 +152,17 @@ test("closing a listener during a poll does not consume a delivery attempt", () 
   }));
 
 test("an idle watch sends no requests, and reports an entry when it expires", () =>
-  withKv(async ({ kv, remote, sleep, cost }) => {
+  withKv(async ({ kv, remote, sleep, countRpcs }) => {
     await remote.atomic().set(["a"], 1).set(["b"], 2, { expireIn: 32_000 }).commit();
     const received: unknown[] = [];
     const watchPromise = kv.watch([["a"], ["b"], ["c"]]).pipeTo(
       new WritableStream({ write: (entries) => void received.push(entries.map(({ value }) => value)) }),
     );
     await sleep(10_000);
-    assert.deepEqual(await cost(() => sleep(21_000)), [0, 0]);
+    assert.deepEqual(await countRpcs(() => sleep(21_000)), [0, 0]);
     await sleep(1_100);
     assert.deepEqual(received, [[1, 2, null], [1, null, null]]);
-    assert.deepEqual(await cost(() => sleep(20_000)), [0, 0]);
+    assert.deepEqual(await countRpcs(() => sleep(20_000)), [0, 0]);
     kv.close();
     await watchPromise;
   }));

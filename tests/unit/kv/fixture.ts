@@ -15,7 +15,7 @@ export interface KvFixture {
   /** Advances simulated time. */
   sleep(ms: number): Promise<void>;
   /** Counts the TSO and store requests sent during `work`. */
-  cost(work: () => Promise<unknown>): Promise<[pd: number, store: number]>;
+  countRpcs(work: () => Promise<unknown>): Promise<[pd: number, store: number]>;
 }
 
 /** Runs a test body, advancing the clock whenever it waits. */
@@ -39,13 +39,13 @@ export async function withKv(
     await using other = await connect(cluster);
     using kv = openKv(client, { sweepEveryMs: 0 });
     using remote = openKv(other, { sweepEveryMs: 0 });
-    const cost: KvFixture["cost"] = async (work) => {
+    const countRpcs: KvFixture["countRpcs"] = async (work) => {
       const [pd, store] = [cluster.calls.get("Tso"), storeRequests];
       await work();
       return [cluster.calls.get("Tso") - pd, storeRequests - store];
     };
     const sleep: KvFixture["sleep"] = (ms) => new Promise((resolve) => void clock.timer(ms, resolve));
-    await body({ cluster, client, kv, remote, warnings, sleep, cost });
+    await body({ cluster, client, kv, remote, warnings, sleep, countRpcs });
   };
   await clock.run(run());
 }

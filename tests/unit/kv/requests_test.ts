@@ -13,9 +13,10 @@ function runHundred<T>(call: (i: number) => Promise<T>): Promise<T[]> {
 }
 
 test("100 concurrent writes to one key are coalesced into two transactions", () =>
-  withKv(async ({ kv, client, cost }) => {
+  withKv(async ({ kv, client, countRpcs }) => {
     using secondKv = openKv(client, { sweepEveryMs: 0 });
-    const requests = async (call: (i: number) => Promise<unknown>) => (await cost(() => runHundred(call)))[1];
+    const requests = async (call: (i: number) => Promise<unknown>) =>
+      (await countRpcs(() => runHundred(call)))[1];
     assert.equal(await requests((i) => (i % 2 ? kv : secondKv).atomic().sum(["n"], 1n).commit()), 4);
     assert.equal(await requests((i) => kv.set(["last"], i)), 2);
     const [n, last] = await kv.getMany([["n"], ["last"]]);
@@ -24,32 +25,32 @@ test("100 concurrent writes to one key are coalesced into two transactions", () 
   }));
 
 test("an insert, a list and an eventually consistent read each take one store request", () =>
-  withKv(async ({ kv, remote, cost, sleep }) => {
+  withKv(async ({ kv, remote, countRpcs, sleep }) => {
     const fill = kv.atomic();
     for (let i = 0; i < 600; i++) fill.set([i], i);
     await fill.commit();
     await sleep(100);
     const insert = kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1);
-    assert.deepEqual(await cost(() => insert.commit()), [2, 1]);
-    assert.deepEqual(await cost(() => Array.fromAsync(kv.list({ prefix: [] }, { limit: 500 }))), [1, 1]);
-    const eventual = async () => (await kv.getMany([["a"], [1]], { consistency: "eventual" }))[0].value;
-    assert.deepEqual(await cost(eventual), [0, 1]);
+    assert.deepEqual(await countRpcs(() => insert.commit()), [2, 1]);
+    assert.deepEqual(await countRpcs(() => Array.fromAsync(kv.list({ prefix: [] }, { limit: 500 }))), [1, 1]);
+    const readEventual = async () => (await kv.getMany([["a"], [1]], { consistency: "eventual" }))[0].value;
+    assert.deepEqual(await countRpcs(readEventual), [0, 1]);
     await kv.set(["a"], 2);
-    assert.equal(await eventual(), 2);
+    assert.equal(await readEventual(), 2);
     await remote.set(["a"], 3);
     assert.equal((await kv.getMany([["a"], [1]]))[0].value, 3);
     await remote.set(["a"], 4);
     await sleep(1_000);
-    assert.equal(await eventual(), 4);
+    assert.equal(await readEventual(), 4);
   }));
 
 for (
-  const [loss, effect] of [["response", fault.dropResponse()], ["request", fault.dropRequest()]] as const
+  const [faultName, effect] of [["response", fault.dropResponse()], ["request", fault.dropRequest()]] as const
 ) {
-  test(`coalesced writes and inserts are applied exactly once after an undetermined commit (lost ${loss})`, () =>
+  test(`coalesced writes and inserts are applied exactly once after an undetermined commit (lost ${faultName})`, () =>
     withKv(async ({ kv, cluster }) => {
-      const injectLoss = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, effect);
-      const first = kv.set(["n"], new KvU64(0n)).then(injectLoss);
+      const injectFault = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, effect);
+      const first = kv.set(["n"], new KvU64(0n)).then(injectFault);
       const results = await runHundred(() => kv.atomic().sum(["n"], 1n).commit());
       (await first).remove();
       const versionstamps = results.map((result) => result.ok && result.versionstamp);
@@ -59,7 +60,7 @@ for (
         value: new KvU64(100n),
         versionstamp: versionstamps[99],
       });
-      injectLoss();
+      injectFault();
       assert.ok((await kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1).commit()).ok);
     }));
 }

@@ -10,8 +10,8 @@ import { encodeV8 } from "../../../src/kv/v8_write.ts";
 const cyclic: Record<string, unknown> = { name: "loop" };
 cyclic.self = cyclic;
 const shared = { deep: [1, 2, 3] };
-const memory = new Uint8Array([1, 2, 3, 4, 5, 6, 7, 8]).buffer;
-const holes = [1, , 3];
+const buffer = new Uint8Array([1, 2, 3, 4, 5, 6, 7, 8]).buffer;
+const sparseArray = [1, , 3];
 const arrayWithProperty = Object.assign([1, 2], { more: "x" });
 
 /** A sample of each type. Views are separate, because Node's serializer APIs encode them differently. */
@@ -33,7 +33,7 @@ const VALUES: Readonly<Record<string, unknown>> = {
     "x".repeat(10_000),
   ],
   objects: { a: 1, 7: "seven", "-1": 2, "\u20ac": {}, deep: { deeper: [] } },
-  arrays: [[], [[1]], holes, arrayWithProperty, [undefined]],
+  arrays: [[], [[1]], sparseArray, arrayWithProperty, [undefined]],
   references: [shared, shared, cyclic],
   dates: [new Date(0), new Date(NaN)],
   maps: new Map<unknown, unknown>([["a", 1], [{ b: 2 }, new Map()]]),
@@ -42,11 +42,11 @@ const VALUES: Readonly<Record<string, unknown>> = {
   wrappers: [Object(true), Object(false), Object(1.5), Object(5n), Object("text")],
 };
 const VIEWS = [
-  memory,
-  new Uint8Array(memory, 2, 3),
-  new Float64Array(memory),
-  new BigInt64Array(memory),
-  new DataView(memory, 1, 4),
+  buffer,
+  new Uint8Array(buffer, 2, 3),
+  new Float64Array(buffer),
+  new BigInt64Array(buffer),
+  new DataView(buffer, 1, 4),
   new Uint8ClampedArray([1, 300]),
   new Int16Array([1, -2]),
 ];

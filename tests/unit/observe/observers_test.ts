@@ -7,12 +7,12 @@ import type { LoggerLike } from "../../../src/observe/logger.ts";
 import { observerOf } from "../../../src/observe/observers.ts";
 import { GuardedTracer } from "../../../src/observe/tracer.ts";
 
-const FAULT = new Error("broken");
+const OBSERVER_ERROR = new Error("broken");
 const STORE: ClientEvent = { type: "store", storeId: 4n, state: "moved", address: "s:1" };
 const LEADER: ClientEvent = { type: "pd-leader", address: "pd:1" };
 
 function fail(): never {
-  throw FAULT;
+  throw OBSERVER_ERROR;
 }
 
 function loggerTo(lines: unknown[][]): LoggerLike {
@@ -21,7 +21,7 @@ function loggerTo(lines: unknown[][]): LoggerLike {
 }
 
 /** Returns the console.error() calls made during `action`. */
-async function consoleErrorsOf(action: () => unknown): Promise<unknown[][]> {
+async function captureConsoleErrors(action: () => unknown): Promise<unknown[][]> {
   const printed: unknown[][] = [];
   const before = console.error;
   console.error = (...args: unknown[]): unknown => printed.push(args);
@@ -37,13 +37,13 @@ async function consoleErrorsOf(action: () => unknown): Promise<unknown[][]> {
 const ignoredErrorWarning = (name: string, type: string): ClientEvent => ({
   type: "warning",
   message: `Ignored an error from "${name}" on an event of type "${type}"`,
-  cause: FAULT,
+  cause: OBSERVER_ERROR,
 });
 
 test("an observer's exception is logged as a warning, once per event type", async () => {
   const lines: unknown[][] = [];
   const observe = observerOf({ observe: fail, logger: loggerTo(lines) });
-  const printed = await consoleErrorsOf(() => [STORE, STORE, LEADER].forEach(observe));
+  const printed = await captureConsoleErrors(() => [STORE, STORE, LEADER].forEach(observe));
   assert.deepEqual(lines.filter(([level]) => level === "warn"), [
     [
       "warn",
@@ -64,11 +64,11 @@ test("an observer's rejection is reported like an exception and is not left unha
   const events: ClientEvent[] = [];
   const observe: Observer = async (event) => {
     events.push(event);
-    if (event.type === "store") await Promise.reject(FAULT);
+    if (event.type === "store") await Promise.reject(OBSERVER_ERROR);
   };
-  const printed = await consoleErrorsOf(async () => {
+  const printed = await captureConsoleErrors(async () => {
     observerOf({ observe })(STORE);
-    for (let turn = 0; turn < 5; turn++) await Promise.resolve();
+    for (let tick = 0; tick < 5; tick++) await Promise.resolve();
   });
   assert.deepEqual(events, [STORE, ignoredErrorWarning("observe", "store")]);
   assert.deepEqual(printed, []);
@@ -78,13 +78,16 @@ test("a logger's exception is reported to the observer", async () => {
   const events: ClientEvent[] = [];
   const logger: LoggerLike = { debug: fail, info: fail, warn: fail, error: fail };
   const observe = observerOf({ observe: (event) => void events.push(event), logger });
-  assert.deepEqual(await consoleErrorsOf(() => observe(STORE)), []);
+  assert.deepEqual(await captureConsoleErrors(() => observe(STORE)), []);
   assert.deepEqual(events, [ignoredErrorWarning("logger", "store"), STORE]);
 });
 
 test("a throwing observer without a logger is reported on the console", async () => {
-  const printed = await consoleErrorsOf(() => [STORE, STORE].forEach(observerOf({ observe: fail })));
-  assert.deepEqual(printed, [['tikv: Ignored an error from "observe" on an event of type "store"', FAULT]]);
+  const printed = await captureConsoleErrors(() => [STORE, STORE].forEach(observerOf({ observe: fail })));
+  assert.deepEqual(printed, [[
+    'tikv: Ignored an error from "observe" on an event of type "store"',
+    OBSERVER_ERROR,
+  ]]);
 });
 
 test("a tracer's exceptions do not fail calls, and only the first is reported", async () => {
@@ -97,6 +100,6 @@ test("a tracer's exceptions do not fail calls, and only the first is reported", 
     await assert.rejects(run(() => Promise.reject(new RangeError("own"))), RangeError);
   }
   const message = 'Ignored an error from "tracer"; further errors are not reported';
-  const warning: ClientEvent = { type: "warning", message, cause: FAULT };
+  const warning: ClientEvent = { type: "warning", message, cause: OBSERVER_ERROR };
   assert.deepEqual(events, [warning, warning]);
 });

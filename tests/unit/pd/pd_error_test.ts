@@ -54,12 +54,12 @@ test("[PD-013] each pdpb.ErrorType maps to an error kind and a retry action", ()
     assert.equal(actionOf(error), action, name);
     assert.equal(error?.message, `RPC error (GetStore to pd:2379): PD returned ${name}: why`);
   }
-  const unknown = headerToError({ type: 99, message: "new" }, CALL_CONTEXT);
-  assert.deepEqual([unknown?.kind, unknown?.code], ["server", "UNKNOWN"]);
+  const unknownError = headerToError({ type: 99, message: "new" }, CALL_CONTEXT);
+  assert.deepEqual([unknownError?.kind, unknownError?.code], ["server", "UNKNOWN"]);
 });
 
 test("[PD-035] each gRPC status maps to a retry action", () => {
-  const follow: number[] = [
+  const redirectCodes: number[] = [
     GRPC.CANCELLED,
     GRPC.DEADLINE_EXCEEDED,
     GRPC.ABORTED,
@@ -69,7 +69,7 @@ test("[PD-035] each gRPC status maps to a retry action", () => {
   for (const code of Object.values(GRPC)) {
     if (code === GRPC.OK) continue;
     const isTransient = code === GRPC.RESOURCE_EXHAUSTED || code === GRPC.NOT_FOUND;
-    const expected = follow.includes(code) ? "follow" : isTransient ? "wait" : "fail";
+    const expected = redirectCodes.includes(code) ? "follow" : isTransient ? "wait" : "fail";
     assert.equal(actionOf(status(code)), expected, `status ${code}`);
   }
   assert.equal(actionOf(status(GRPC.UNAVAILABLE, "lost", "transport")), "follow");
@@ -161,9 +161,9 @@ test("[PD-015] a callee ID mismatch is retried, not treated as a cluster ID mism
 });
 
 test("[PD-007] FAILED_PRECONDITION from PD maps to a cluster ID mismatch error", () => {
-  const mismatch = withPdKind(status(GRPC.FAILED_PRECONDITION, "mismatch cluster id, need 1 but got 2"));
-  assert.ok(TikvError.is(mismatch));
-  assert.equal(mismatch.kind, "cluster-mismatch");
+  const mismatchError = withPdKind(status(GRPC.FAILED_PRECONDITION, "mismatch cluster id, need 1 but got 2"));
+  assert.ok(TikvError.is(mismatchError));
+  assert.equal(mismatchError.kind, "cluster-mismatch");
   const other = status(GRPC.NOT_FOUND);
   assert.equal(withPdKind(other), other);
   assert.equal(isUnimplemented(status(GRPC.UNIMPLEMENTED)), true);

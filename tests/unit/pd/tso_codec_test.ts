@@ -75,8 +75,12 @@ test("decodeTsoResponse() matches the generated decoder and skips unknown fields
         suffixBits: random.int(20),
       },
     });
-    const unknown = Uint8Array.of(0xfa, 0x06, 0x03, 1, 2, 3, 0xf5, 0x06, 1, 2, 3, 4);
-    const bytes = Uint8Array.from([...unknown, ...toBinary(TsoResponseSchema, response), ...unknown]);
+    const unknownFields = Uint8Array.of(0xfa, 0x06, 0x03, 1, 2, 3, 0xf5, 0x06, 1, 2, 3, 4);
+    const bytes = Uint8Array.from([
+      ...unknownFields,
+      ...toBinary(TsoResponseSchema, response),
+      ...unknownFields,
+    ]);
     const error = response.header?.error;
     assert.deepEqual(decodeTsoResponse(bytes), {
       clusterId: response.header?.clusterId,

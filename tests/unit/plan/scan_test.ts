@@ -47,7 +47,7 @@ interface Table {
 }
 
 /** Builds a fake table that is split into regions and records its page requests. */
-function tableOf(
+function createTable(
   { boundaries = [], keys, valueBytes = 0 }: {
     readonly boundaries?: readonly string[];
     readonly keys: readonly Uint8Array[];
@@ -99,13 +99,13 @@ async function drain(pages: AsyncIterable<readonly Entry[]>): Promise<string[]> 
 }
 
 test("[RAW-012] a scan crosses regions, including empty ones, and stops at the end of its range", async () => {
-  const table = tableOf({ boundaries: ["b", "c", "d"], keys: ["a", "a2", "d1", "e"].map(utf8Encode) });
+  const table = createTable({ boundaries: ["b", "c", "d"], keys: ["a", "a2", "d1", "e"].map(utf8Encode) });
   assert.deepEqual(await drain(table.scan({ range: rangeOf("a", "e") })), ["a", "a2", "d1"]);
   assert.deepEqual(table.requests.map(({ range }) => range), ["a-b", "b-c", "c-d", "d-e"]);
 });
 
 test("[RAW-013] a reverse scan starts at the end of a bounded or unbounded range", async () => {
-  const table = tableOf({ boundaries: ["b", "d"], keys: ["", "a", "b", "c", "z"].map(utf8Encode) });
+  const table = createTable({ boundaries: ["b", "d"], keys: ["", "a", "b", "c", "z"].map(utf8Encode) });
   assert.deepEqual(await drain(table.scan({ reverse: true })), ["z", "c", "b", "a", ""]);
   table.requests.length = 0;
   assert.deepEqual(await drain(table.scan({ reverse: true, range: rangeOf("b", "d") })), ["c", "b"]);
@@ -113,13 +113,13 @@ test("[RAW-013] a reverse scan starts at the end of a bounded or unbounded range
 });
 
 test("[RAW-012] a scan requests only the remaining limit and sends no extra request", async () => {
-  const table = tableOf({ boundaries: ["k00005"], keys: keysOf(10) });
+  const table = createTable({ boundaries: ["k00005"], keys: keysOf(10) });
   assert.deepEqual((await drain(table.scan({ limit: 7 }))).length, 7);
   assert.deepEqual(table.requests.map(({ limit }) => limit), [7, 2]);
 });
 
 test("[RAW-012] a page has batchSize entries, and the next starts right after its last key", async () => {
-  const table = tableOf({ keys: keysOf(5) });
+  const table = createTable({ keys: keysOf(5) });
   const sizes: number[] = [];
   for await (const page of table.scan({ batchSize: 2 })) sizes.push(page.length);
   assert.deepEqual(sizes, [2, 2, 1]);
@@ -127,16 +127,16 @@ test("[RAW-012] a page has batchSize entries, and the next starts right after it
 });
 
 test("the page size adapts to the size of the entries", async () => {
-  const small = tableOf({ keys: keysOf(6000) });
+  const small = createTable({ keys: keysOf(6000) });
   await drain(small.scan());
   assert.deepEqual(small.requests.map(({ limit }) => limit), [256, 1024, 4096, 10_240]);
-  const large = tableOf({ keys: keysOf(300), valueBytes: 100_000 });
+  const large = createTable({ keys: keysOf(300), valueBytes: 100_000 });
   await drain(large.scan());
   assert.deepEqual(large.requests.slice(0, 3).map(({ limit }) => limit), [256, 10, 10]);
 });
 
 test("an oversized page is retried with half the limit, which caps later pages", async () => {
-  const table = tableOf({ keys: keysOf(300) });
+  const table = createTable({ keys: keysOf(300) });
   const load = (page: PageRequest): Promise<Entry[]> => {
     const entries = table.read(page, false);
     return page.limit > 100
@@ -148,7 +148,7 @@ test("an oversized page is retried with half the limit, which caps later pages",
 });
 
 test("a scan fails with a too-large error if a single entry exceeds the response limit", async () => {
-  const table = tableOf({ keys: keysOf(3) });
+  const table = createTable({ keys: keysOf(3) });
   const load = (): Promise<Entry[]> =>
     Promise.reject(new TikvError("too-large", "the response is too large"));
   await assert.rejects(
@@ -158,7 +158,7 @@ test("a scan fails with a too-large error if a single entry exceeds the response
 });
 
 test("[RAW-012] a scan continues without gaps or duplicates after a region split", async () => {
-  const table = tableOf({ boundaries: ["k00050"], keys: keysOf(100) });
+  const table = createTable({ boundaries: ["k00050"], keys: keysOf(100) });
   let isStale = true;
   const load = (page: PageRequest): Promise<Entry[] | typeof STALE> => {
     if (isStale && utf8Decode(page.range.start) === "k00050") {
@@ -173,16 +173,16 @@ test("[RAW-012] a scan continues without gaps or duplicates after a region split
 });
 
 test("a scan prefetches exactly one page", async () => {
-  const table = tableOf({ keys: keysOf(10) });
+  const table = createTable({ keys: keysOf(10) });
   const pages = table.scan({ batchSize: 2 });
   await pages.next();
-  for (let turn = 0; turn < 20; turn++) await undefined;
+  for (let tick = 0; tick < 20; tick++) await undefined;
   assert.equal(table.requests.length, 2);
   await pages.return();
 });
 
 test("exiting a scan early cancels the prefetch", async () => {
-  const table = tableOf({ keys: keysOf(10) });
+  const table = createTable({ keys: keysOf(10) });
   let cancelled = 0;
   const load = async (page: PageRequest, operation: Operation): Promise<Entry[]> => {
     if (page.range.start.length === 0) return table.read(page, false);
@@ -197,7 +197,7 @@ test("exiting a scan early cancels the prefetch", async () => {
 });
 
 test("next() throws if a read is in flight, instead of ending the scan early", async () => {
-  const pages = tableOf({ keys: keysOf(3) }).scan({ timing: "on-demand", batchSize: 2 });
+  const pages = createTable({ keys: keysOf(3) }).scan({ timing: "on-demand", batchSize: 2 });
   const first = pages.next();
   assert.throws(() => pages.next(), /still being read/);
   assert.deepEqual([(await first).value?.length, (await pages.next()).value?.length], [2, 1]);
@@ -205,7 +205,7 @@ test("next() throws if a read is in flight, instead of ending the scan early", a
 
 test("return() waits for the in-flight read and does not start another", async () => {
   for (const page of [[], [{ key: new Uint8Array(1), value: new Uint8Array(1) }]]) {
-    const table = tableOf({ keys: [] });
+    const table = createTable({ keys: [] });
     table.regions.splitAt(["m"]);
     const response = Promise.withResolvers<Entry[]>();
     let loads = 0;
@@ -227,7 +227,7 @@ test("scanning from a different Cloudflare Workers request fails with a misuse e
   inFlightCalls.assertInScope = () => {
     throw scopeError;
   };
-  const table = tableOf({ keys: keysOf(1) });
+  const table = createTable({ keys: keysOf(1) });
   const reported: unknown[] = [];
   const settings = resolveSettings({
     observe: (event) => event.type === "call" && reported.push(event.error),
@@ -241,12 +241,12 @@ test("scanning from a different Cloudflare Workers request fails with a misuse e
 });
 
 test("an abort rejects with its reason even if the next page is prefetched", async () => {
-  const table = tableOf({ keys: keysOf(10) });
+  const table = createTable({ keys: keysOf(10) });
   const stop = new AbortController();
   const reason = new Error("enough");
   const pages = table.scan({ batchSize: 2, signal: stop.signal });
   await pages.next();
-  for (let turn = 0; turn < 20; turn++) await undefined;
+  for (let tick = 0; tick < 20; tick++) await undefined;
   stop.abort(reason);
   await assert.rejects(pages.next(), reason);
   assert.equal((await pages.next()).done, true);
@@ -254,7 +254,7 @@ test("an abort rejects with its reason even if the next page is prefetched", asy
 });
 
 test("a failed prefetch rejects the next read instead of causing an unhandled rejection", async () => {
-  const table = tableOf({ keys: keysOf(10) });
+  const table = createTable({ keys: keysOf(10) });
   const failure = new TikvError("server", "broken");
   const load = (page: PageRequest): Promise<Entry[]> =>
     page.range.start.length === 0 ? Promise.resolve(table.read(page, false)) : Promise.reject(failure);
@@ -265,7 +265,7 @@ test("a failed prefetch rejects the next read instead of causing an unhandled re
 });
 
 test("ScanResult is lazy and rescans on each iteration", async () => {
-  const table = tableOf({ keys: keysOf(3) });
+  const table = createTable({ keys: keysOf(3) });
   const result = new ScanResult(() => mapEach(table.scan(), (page) => page));
   assert.equal(table.requests.length, 0);
   assert.equal((await result.toArray()).length, 3);
@@ -276,7 +276,7 @@ test("ScanResult is lazy and rescans on each iteration", async () => {
 });
 
 test("ScanResult yields entries in order for concurrent next() calls", async () => {
-  const table = tableOf({ keys: keysOf(5) });
+  const table = createTable({ keys: keysOf(5) });
   const iterator = new ScanResult(() => mapEach(table.scan({ batchSize: 2 }), (page) => page))
     [Symbol.asyncIterator]();
   const results = await Promise.all([1, 2, 3, 4, 5, 6, 7].map(() => iterator.next()));

@@ -39,7 +39,7 @@ test("shardRange() splits at region boundaries and returns the unresolved remain
   const regions = new FakeRegions(["b", "d", "f"], () => response);
   const shards = await shardRange(rangeOf("a", "e"), regions, operationOn());
   assert.deepEqual(shards.map(({ range }) => formatRange(range)), ["a-b", "b-d", "d-e"]);
-  regions.window = 2;
+  regions.maxRegionsPerLookup = 2;
   const first = await shardRange(rangeOf("a", ""), regions, operationOn());
   assert.deepEqual(first.map(({ region, range }) => [region === undefined, formatRange(range)]), [
     [false, "a-b"],
@@ -109,7 +109,7 @@ test("[RAW-011] sendRange() locates the regions of a long range in batches and s
     regions.splitAt(["b", "d", "e", "f", "h"]);
     return STALE;
   });
-  regions.window = 2;
+  regions.maxRegionsPerLookup = 2;
   let handled = 0;
   await sendRange(regions.routing, {
     range: rangeOf("", ""),

@@ -13,14 +13,14 @@ import { Faults } from "../../../src/playground/faults.ts";
 import { Health } from "../../../gen/grpc/health/v1/health_pb.ts";
 import { bytes, contextFor, leaderAddress, openStream, unary } from "../../helpers/gen_client.ts";
 
-function target(changes: Partial<FaultTarget> = {}): () => FaultTarget {
+function target(overrides: Partial<FaultTarget> = {}): () => FaultTarget {
   return () => ({
     method: "RawGet",
     storeId: 1n,
     member: undefined,
     regionId: 2n,
     keys: [bytes("k")],
-    ...changes,
+    ...overrides,
   });
 }
 
@@ -43,10 +43,10 @@ test("a rule applies only to matching requests", () => {
     [{ key: "x" }, {}, false],
     [{ key: "k" }, { keys: [bytes("r\0\0\x01k")] }, true],
   ] as const;
-  for (const [match, changes, isHit] of rows) {
+  for (const [match, overrides, isHit] of rows) {
     const faults = newFaults();
     faults.add(match, fault.dropResponse());
-    assert.equal(faults.plan(target(changes)) !== undefined, isHit, JSON.stringify(Object.keys(match)));
+    assert.equal(faults.plan(target(overrides)) !== undefined, isHit, JSON.stringify(Object.keys(match)));
   }
 });
 

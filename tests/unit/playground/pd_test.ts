@@ -53,11 +53,11 @@ test("[PD-012] a follower rejects requests unless follower handling or forwardin
     code: 14,
     message: /not leader$/,
   });
-  const allowed = await pd.call(method.getRegion, {}, {
+  const followerResponse = await pd.call(method.getRegion, {}, {
     ...at,
     metadata: { "pd-allow-follower-handle": "" },
   });
-  assert.equal(allowed.region?.id, pd.cluster.regionOf("").id);
+  assert.equal(followerResponse.region?.id, pd.cluster.regionOf("").id);
   const metadata = { "pd-forwarded-host": "http://pd-1.playground:2379" };
   assert.equal((await pd.call(method.getStore, { storeId: 1n }, { ...at, metadata })).store?.id, 1n);
 });
@@ -87,8 +87,11 @@ test("[PD-050] GetRegion, GetPrevRegion and GetRegionByID find regions", async (
   assert.equal((await pd.call(method.getPrevRegion, { regionKey: bytes("a") })).region, undefined);
   const byId = await pd.call(method.getRegionByID, { regionId: at.region?.id ?? 0n });
   assert.deepEqual(byId.region, at.region);
-  const missing = await pd.call(method.getRegionByID, { regionId: 999n });
-  assert.deepEqual([missing.region, missing.header?.error], [undefined, undefined]);
+  const missingRegionResponse = await pd.call(method.getRegionByID, { regionId: 999n });
+  assert.deepEqual([missingRegionResponse.region, missingRegionResponse.header?.error], [
+    undefined,
+    undefined,
+  ]);
 });
 
 test("[PD-052] [PD-053] ScanRegions and BatchScanRegions honor ranges and limits, and return each region once", async () => {
@@ -167,14 +170,14 @@ test("[PD-056] [PD-058] ScatterRegion moves leaders, records an operator and lis
 test("[PD-055] GetAllStores can exclude tombstone stores, and GetStore returns the address and state or fails for an unknown ID", async () => {
   await using pd = await start();
   await pd.cluster.removeStore(2n);
-  const removed = await pd.call(method.getStore, { storeId: 2n });
-  assert.equal(removed.store?.state, StoreState.Tombstone);
+  const removedStoreResponse = await pd.call(method.getStore, { storeId: 2n });
+  assert.equal(removedStoreResponse.store?.state, StoreState.Tombstone);
   const listStoreIds = async (excludeTombstoneStores: boolean) =>
     (await pd.call(method.getAllStores, { excludeTombstoneStores })).stores.map(({ id }) => id);
   assert.deepEqual(await listStoreIds(true), [1n, 3n]);
   assert.deepEqual(await listStoreIds(false), [1n, 2n, 3n]);
-  const unknown = await pd.call(method.getStore, { storeId: 77n });
-  assert.equal(unknown.header?.error?.message, "invalid store ID 77, not found");
+  const unknownStoreResponse = await pd.call(method.getStore, { storeId: 77n });
+  assert.equal(unknownStoreResponse.header?.error?.message, "invalid store ID 77, not found");
   const { store } = await pd.call(method.getStore, { storeId: 1n });
   assert.equal(store?.address, "store-1.playground:20160");
 });
@@ -230,10 +233,10 @@ test('[PD-035] a former leader closes its TSO stream with a "not leader" error',
   const status = await stream.closed;
   assert.equal(status.code, 2);
   assert.match(status.message, /is not leader/);
-  const forward = { "pd-forwarded-host": "http://pd-2.playground:2379" };
-  const forwarded = openStream(transport, "pd-1.playground:2379", method.tso, forward);
-  forwarded.send({ header, count: 1 });
-  assert.equal((await forwarded.until(1)).length, 1);
+  const forwardMetadata = { "pd-forwarded-host": "http://pd-2.playground:2379" };
+  const forwardedStream = openStream(transport, "pd-1.playground:2379", method.tso, forwardMetadata);
+  forwardedStream.send({ header, count: 1 });
+  assert.equal((await forwardedStream.until(1)).length, 1);
 });
 
 test('[PD-035] forwarding to a former PD leader fails with a "not leader" error', async () => {
@@ -276,10 +279,10 @@ test("[PD-035] a TSO service without a primary closes the stream with NOT_FOUND"
 
 test("transferPdLeader() with electionMs leaves PD leaderless until the election completes", async () => {
   await using pd = await start();
-  const moved = pd.cluster.transferPdLeader("pd-3", { electionMs: 200 });
+  const leaderTransfer = pd.cluster.transferPdLeader("pd-3", { electionMs: 200 });
   assert.equal((await pd.call(method.getMembers, {}, { member: "pd-1" })).leader, undefined);
   await pd.clock.advance(200);
-  await moved;
+  await leaderTransfer;
   assert.equal(pd.cluster.pdLeader, "pd-3");
 });
 

@@ -8,7 +8,7 @@ import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { bytes, text, unary } from "../../helpers/gen_client.ts";
 
-const FOREVER = 2n ** 63n - 1n;
+const INFINITE_TTL = 2n ** 63n - 1n;
 
 const callsOf = (cluster: Playground) => {
   const { transport, pd: [address = ""] } = cluster.connectOptions();
@@ -18,7 +18,7 @@ const callsOf = (cluster: Playground) => {
     safePoint: async () => (await unary(transport, address, PD.method.getGCSafePoint, { header })).safePoint,
     collect: async (safePoint: bigint) =>
       (await unary(transport, address, PD.method.updateGCSafePoint, { header, safePoint })).newSafePoint,
-    update: async (id: string, safePoint: bigint, TTL = FOREVER) => {
+    update: async (id: string, safePoint: bigint, TTL = INFINITE_TTL) => {
       const request = { header, serviceId: bytes(id), safePoint, TTL };
       const response = await unary(transport, address, PD.method.updateServiceGCSafePoint, request);
       return [text(response.serviceId), response.minSafePoint];

@@ -191,10 +191,10 @@ test("[RPC-012] a store forwards calls and streams to tikv-forwarded-host", asyn
   const context = contextFor(region);
   const metadata = { "tikv-forwarded-host": leaderAddress(cluster, region) };
   const proxy = "store-3.playground:20160";
-  const direct = await unary(transport, proxy, Tikv.method.rawGet, { context });
-  assert.notEqual(direct.regionError?.storeNotMatch, undefined);
-  const forwarded = await unary(transport, proxy, Tikv.method.rawGet, { context }, metadata);
-  assert.equal(forwarded.regionError, undefined);
+  const directResponse = await unary(transport, proxy, Tikv.method.rawGet, { context });
+  assert.notEqual(directResponse.regionError?.storeNotMatch, undefined);
+  const forwardedResponse = await unary(transport, proxy, Tikv.method.rawGet, { context }, metadata);
+  assert.equal(forwardedResponse.regionError, undefined);
   const stream = openStream(transport, proxy, Tikv.method.batchCommands, metadata);
   stream.send({
     requests: [{ cmd: { case: "RawGet", value: { context, key: bytes("k") } } }],

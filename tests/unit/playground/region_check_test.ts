@@ -203,17 +203,17 @@ test("checks run in TiKV's order: store, region, peer, leader, epoch", () =>
       regionId: 999n,
     };
     const { regionId: _region, ...knownRegion } = invalidContext;
-    const rightStore = { ...invalidContext, peer: create(PeerSchema, { id: 77n, storeId: 1n }) };
+    const validStoreContext = { ...invalidContext, peer: create(PeerSchema, { id: 77n, storeId: 1n }) };
     assert.notEqual((await regionErrorOf(cluster, invalidContext)).storeNotMatch, undefined);
-    assert.notEqual((await regionErrorOf(cluster, rightStore)).regionNotFound, undefined);
-    const rightRegion = { ...knownRegion, peer: rightStore.peer };
-    assert.notEqual((await regionErrorOf(cluster, rightRegion)).mismatchPeerId, undefined);
+    assert.notEqual((await regionErrorOf(cluster, validStoreContext)).regionNotFound, undefined);
+    const validRegionContext = { ...knownRegion, peer: validStoreContext.peer };
+    assert.notEqual((await regionErrorOf(cluster, validRegionContext)).mismatchPeerId, undefined);
     const leader = cluster.regionOf("k").leader?.id ?? 0n;
-    const rightPeer = { ...knownRegion, peer: create(PeerSchema, { id: leader, storeId: 1n }) };
+    const validPeerContext = { ...knownRegion, peer: create(PeerSchema, { id: leader, storeId: 1n }) };
     await cluster.dropLeader("k");
     const { transport } = cluster.connectOptions();
     const send = async () => {
-      const context = { regionId: cluster.regionOf("k").id, ...rightPeer };
+      const context = { regionId: cluster.regionOf("k").id, ...validPeerContext };
       return (await unary(transport, "store-1.playground:20160", Tikv.method.rawGet, { context }))
         .regionError;
     };

@@ -140,11 +140,11 @@ test("[TXN-150] a read on a stalled follower fails after maxExecutionDurationMs,
   assert.equal(await isSettled(readPromise), false);
   await clock.advance(1);
   assert.equal((await readPromise).regionError?.serverIsBusy?.reason, "deadline is exceeded");
-  const unbounded = group.get(follower, MAX_TS, { replicaRead: true });
+  const maxTsResponse = group.get(follower, MAX_TS, { replicaRead: true });
   await clock.advance(1_000);
   cluster.lagStore(follower.storeId, 0);
   await clock.advance(100);
-  assert.equal(text((await unbounded).value), "1");
+  assert.equal(text((await maxTsResponse).value), "1");
 });
 
 test("[TXN-150] a stalled follower serves a read below its safe-ts immediately", async () => {

@@ -56,10 +56,10 @@ const keysOf = (pairs: readonly { readonly key: Uint8Array }[]) => pairs.map(({ 
 test("[RAW-004] RawGet distinguishes a missing value from an empty one", async () => {
   await using store = await start();
   await store.call(method.rawPut, "k", { key: bytes("k") });
-  const empty = await store.call(method.rawGet, "k", { key: bytes("k") });
-  assert.deepEqual([empty.notFound, empty.value.length], [false, 0]);
-  const missing = await store.call(method.rawGet, "k", { key: bytes("other") });
-  assert.equal(missing.notFound, true);
+  const emptyValueResponse = await store.call(method.rawGet, "k", { key: bytes("k") });
+  assert.deepEqual([emptyValueResponse.notFound, emptyValueResponse.value.length], [false, 0]);
+  const missingKeyResponse = await store.call(method.rawGet, "k", { key: bytes("other") });
+  assert.equal(missingKeyResponse.notFound, true);
 });
 
 test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys per pair", async () => {
@@ -250,8 +250,8 @@ test("[RAW-023] in API V2, keys and checksums include the keyspace prefix, and r
   }
   await store.cluster.split("b");
   assert.equal((await store.call(method.rawGet, "b", { key: key("b") })).notFound, false);
-  const wrongRegion = await store.call(method.rawGet, "a", { key: key("b") });
-  assert.notEqual(wrongRegion.regionError?.keyNotInRegion, undefined);
+  const wrongRegionResponse = await store.call(method.rawGet, "a", { key: key("b") });
+  assert.notEqual(wrongRegionResponse.regionError?.keyNotInRegion, undefined);
   const ranges = [{ startKey: key(""), endKey: bytes("r\0\0\x01") }];
   const checksumResponse = await store.call(method.rawChecksum, "a", { ranges });
   assert.deepEqual([checksumResponse.totalKvs, checksumResponse.totalBytes], [1n, 6n]);
@@ -271,14 +271,20 @@ test("an unsupported command returns UNIMPLEMENTED with the method name in the m
 
 test("[TST-002] SplitRegion splits at raw or encoded keys and returns all resulting regions", async () => {
   await using store = await start();
-  const plain = await store.call(method.splitRegion, "k", {
+  const splitResponse = await store.call(method.splitRegion, "k", {
     splitKeys: ["f", "c"].map(bytes),
     isRawKv: true,
   });
-  assert.deepEqual(plain.regions.map(({ startKey }) => text(startKey)), ["", "c", "f"]);
-  assert.deepEqual([plain.left, plain.right], [undefined, undefined]);
-  const single = await store.call(method.splitRegion, "x", { splitKeys: [bytes("x")], isRawKv: false });
-  assert.deepEqual(single.right?.startKey, Uint8Array.from([...bytes("x"), 0, 0, 0, 0, 0, 0, 0, 0xf8]));
+  assert.deepEqual(splitResponse.regions.map(({ startKey }) => text(startKey)), ["", "c", "f"]);
+  assert.deepEqual([splitResponse.left, splitResponse.right], [undefined, undefined]);
+  const singleSplitResponse = await store.call(method.splitRegion, "x", {
+    splitKeys: [bytes("x")],
+    isRawKv: false,
+  });
+  assert.deepEqual(
+    singleSplitResponse.right?.startKey,
+    Uint8Array.from([...bytes("x"), 0, 0, 0, 0, 0, 0, 0, 0xf8]),
+  );
   const split = async (key: string) =>
     (await store.call(method.splitRegion, "x", { splitKeys: [bytes(key)], isRawKv: true })).regionError;
   assert.notEqual((await split("a"))?.keyNotInRegion, undefined);

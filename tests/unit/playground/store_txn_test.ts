@@ -80,8 +80,8 @@ test("a key outside the region returns an abort error, which BatchGet reports pe
 
 test("a write fails atomically on RaftEntryTooLarge or DiskFull", async () => {
   await using db = await MvccFixture.start({ limits: { maxEntryBytes: 1_000 } });
-  const large = await db.prewrite({ k: "v".repeat(2_000) }, at(1));
-  assert.ok(large.regionError?.raftEntryTooLarge !== undefined);
+  const oversizedResponse = await db.prewrite({ k: "v".repeat(2_000) }, at(1));
+  assert.ok(oversizedResponse.regionError?.raftEntryTooLarge !== undefined);
   await db.prewrite({ j: "1" }, at(1));
   const storeId = db.cluster.regionOf("k").leader?.storeId ?? 0n;
   db.cluster.fillDisk(storeId);
@@ -115,10 +115,10 @@ test("API V2 requires the transactional key prefix, and V1TTL rejects transactio
   assert.equal((await v2.call(method.kvGet, "k", txnKeyRequest)).notFound, true);
   const rawKeyRequest = { ...request, key: bytes("r\0\0\0k"), context: contextFor(region, { apiVersion }) };
   assert.match((await v2.call(method.kvGet, "k", rawKeyRequest)).error?.abort ?? "", /InvalidKeyMode/);
-  const unversioned = { ...txnKeyRequest, context: contextFor(v2.cluster.regionOf("k")) };
-  assert.match((await v2.call(method.kvGet, "k", unversioned)).error?.abort ?? "", /InvalidKeyMode/);
-  await using ttl = await MvccFixture.start({ apiVersion: "v1ttl", dataMode: "raw" });
-  assert.match(errorsOf(await ttl.prewrite({ k: "1" }, at(1))), /ApiVersionNotMatched/);
+  const unversionedRequest = { ...txnKeyRequest, context: contextFor(v2.cluster.regionOf("k")) };
+  assert.match((await v2.call(method.kvGet, "k", unversionedRequest)).error?.abort ?? "", /InvalidKeyMode/);
+  await using ttlFixture = await MvccFixture.start({ apiVersion: "v1ttl", dataMode: "raw" });
+  assert.match(errorsOf(await ttlFixture.prewrite({ k: "1" }, at(1))), /ApiVersionNotMatched/);
 });
 
 test("the store copies request buffers", async () => {

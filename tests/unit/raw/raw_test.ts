@@ -64,10 +64,10 @@ test("[RAW-005] batchGet() preserves request order, deduplicates keys and omits 
 test("[RAW-005] batchGet() and scan() fail on a per-pair error instead of treating the key as missing", async () => {
   const pair = { key: bytes(""), value: bytes(""), error: { abort: "engine is broken", retryable: "" } };
   const { raw } = fakeStore({ respond: () => ({ pairs: [pair], kvs: [pair] }) });
-  const isServer = (error: unknown): boolean =>
+  const isServerError = (error: unknown): boolean =>
     TikvError.is(error) && error.kind === "server" && /engine is broken/.test(error.message);
-  await assert.rejects(raw.batchGet(["a"]), isServer);
-  await assert.rejects(raw.scan({}).toArray(), isServer);
+  await assert.rejects(raw.batchGet(["a"]), isServerError);
+  await assert.rejects(raw.scan({}).toArray(), isServerError);
 });
 
 test("[RAW-008] batchPut() sends one TTL per pair and only the last write of a duplicate key", async () => {

@@ -66,9 +66,9 @@ test("a view with tuple keys scans by tuple prefix", async () => {
 test("a nested view concatenates prefixes and inherits codecs", async () => {
   const { raw, data } = fakeStore();
   const users = raw.sub("user/", { key: utf8, value: json<User>() });
-  const german = users.sub("de/");
-  await german.put("max", { name: "Max" });
-  const counts = german.sub("n/", { value: uint64 });
+  const germanUsers = users.sub("de/");
+  await germanUsers.put("max", { name: "Max" });
+  const counts = germanUsers.sub("n/", { value: uint64 });
   await counts.put("max", 7n);
   assert.deepEqual([...data.keys()].map(text), ["user/de/max", "user/de/n/max"]);
   assert.equal(await counts.get("max"), 7n);
@@ -102,9 +102,9 @@ test("an undecodable value throws a codec error and leaves the view usable", asy
   const { raw, data } = fakeStore();
   data.set("user/ada", bytes("{"));
   const users = raw.sub("user/", { key: utf8, value: json<User>() });
-  const isCodec = (error: unknown): boolean => TikvError.is(error) && error.kind === "codec";
-  await assert.rejects(users.get("ada"), isCodec);
-  await assert.rejects(users.scan({}).toArray(), isCodec);
+  const isCodecError = (error: unknown): boolean => TikvError.is(error) && error.kind === "codec";
+  await assert.rejects(users.get("ada"), isCodecError);
+  await assert.rejects(users.scan({}).toArray(), isCodecError);
   await users.put("ada", { name: "Ada" });
   assert.deepEqual(await users.get("ada"), { name: "Ada" });
 });

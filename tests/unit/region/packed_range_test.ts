@@ -18,14 +18,14 @@ describe("PackedRange", () => {
   });
 
   it("moveTo() stores a boundary shared by adjacent ranges once", () => {
-    const memory = new Uint8Array(9);
+    const buffer = new Uint8Array(9);
     const [first, second, third] = [range("", "ab"), range("ab", "cde"), range("x", "")].map((keyRange) =>
       new PackedRange(keyRange)
     ) as [PackedRange, PackedRange, PackedRange];
-    assert.equal(first.moveTo(memory, 0), 2);
-    assert.equal(second.moveTo(memory, 2), 5);
-    assert.equal(third.moveTo(memory, 5), 6);
-    assert.deepEqual(memory.subarray(0, 6), bytes("abcdex"));
+    assert.equal(first.moveTo(buffer, 0), 2);
+    assert.equal(second.moveTo(buffer, 2), 5);
+    assert.equal(third.moveTo(buffer, 5), 6);
+    assert.deepEqual(buffer.subarray(0, 6), bytes("abcdex"));
     assert.deepEqual([first, second, third].map(({ start, end }) => ({ start, end })), [
       range("", "ab"),
       range("ab", "cde"),
@@ -39,31 +39,31 @@ describe("PackedRange", () => {
   });
 
   it("sharesEnd() is false for a longer boundary at the same offset", () => {
-    const memory = new Uint8Array(16);
+    const buffer = new Uint8Array(16);
     const [first, middle, long] = [range("aa", "ab"), range("ab", "ac"), range("abac", "b")].map((keyRange) =>
       new PackedRange(keyRange)
     ) as [PackedRange, PackedRange, PackedRange];
-    long.moveTo(memory, middle.moveTo(memory, first.moveTo(memory, 0)));
-    assert.deepEqual(memory.subarray(0, 7), bytes("aaabacb"));
+    long.moveTo(buffer, middle.moveTo(buffer, first.moveTo(buffer, 0)));
+    assert.deepEqual(buffer.subarray(0, 7), bytes("aaabacb"));
     assert.equal(first.sharesEnd(long), false);
   });
 
   it("lookups and comparisons match those of a plain KeyRange after moveTo()", () => {
     const random = new SeededRandom(5);
     const key = (): Uint8Array => Uint8Array.from({ length: random.int(4) }, () => random.int(3));
-    const memory = new Uint8Array(8_000);
+    const buffer = new Uint8Array(8_000);
     let usedBytes = 0;
     for (let round = 0; round < 1_000; round++) {
       const [start, end] = [key(), key()].sort(compareBytes) as [Uint8Array, Uint8Array];
-      const plain = { start, end: compareBytes(start, end) === 0 ? bytes("") : end };
-      const packed = new PackedRange(plain);
-      usedBytes = packed.moveTo(memory, usedBytes);
-      assert.deepEqual({ start: packed.start, end: packed.end }, plain);
+      const plainRange = { start, end: compareBytes(start, end) === 0 ? bytes("") : end };
+      const packed = new PackedRange(plainRange);
+      usedBytes = packed.moveTo(buffer, usedBytes);
+      assert.deepEqual({ start: packed.start, end: packed.end }, plainRange);
       for (let probe = 0; probe < 20; probe++) {
         const probeKey = key();
         const order = compareBytes(start, probeKey);
-        assert.equal(packed.contains(probeKey), contains(plain, probeKey));
-        assert.equal(packed.containsByEnd(probeKey), containsByEnd(plain, probeKey));
+        assert.equal(packed.contains(probeKey), contains(plainRange, probeKey));
+        assert.equal(packed.containsByEnd(probeKey), containsByEnd(plainRange, probeKey));
         assert.equal(Math.sign(packed.compareStart(probeKey)), Math.sign(order));
         const prefixLength = packed.commonPrefixLength(probeKey, 0);
         assert.equal(packed.commonPrefixLength(probeKey, prefixLength), prefixLength);

@@ -323,7 +323,7 @@ describe("Region error handling", () => {
   }
 
   it('"Deadline is exceeded" is classified as deadlineExceeded only for reads with a timeout', () => {
-    const facts = {
+    const attemptInfo = {
       isWrite: false,
       hasReadTimeout: false,
       isFollower: false,
@@ -333,10 +333,10 @@ describe("Region error handling", () => {
       epochs: "none",
     } as const;
     const empty = {} as Parameters<typeof classify>[0];
-    assert.equal(classify({ ...empty, message: "x" }, facts), "unknown");
-    assert.equal(classify({ ...empty, message: "Deadline is exceeded" }, facts), "unknown");
+    assert.equal(classify({ ...empty, message: "x" }, attemptInfo), "unknown");
+    assert.equal(classify({ ...empty, message: "Deadline is exceeded" }, attemptInfo), "unknown");
     assert.equal(
-      classify({ ...empty, message: "Deadline is exceeded" }, { ...facts, hasReadTimeout: true }),
+      classify({ ...empty, message: "Deadline is exceeded" }, { ...attemptInfo, hasReadTimeout: true }),
       "deadlineExceeded",
     );
   });

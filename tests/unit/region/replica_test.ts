@@ -91,11 +91,11 @@ describe("ReplicaSelector", () => {
   });
 
   it("[REG-070] skips unreachable and stale peers, and tries learners last", () => {
-    const dead = setup();
-    dead.selector.leader.isNotLeader = true;
-    storeOf(dead.region, 1).liveness = "unreachable";
-    storeOf(dead.region, 2).epoch++;
-    assert.equal(formatTarget(dead.selector.next()), "none");
+    const deadStoreFixture = setup();
+    deadStoreFixture.selector.leader.isNotLeader = true;
+    storeOf(deadStoreFixture.region, 1).liveness = "unreachable";
+    storeOf(deadStoreFixture.region, 2).epoch++;
+    assert.equal(formatTarget(deadStoreFixture.selector.next()), "none");
     const learner = setup({ learners: [2n] });
     learner.selector.leader.isNotLeader = true;
     assert.deepEqual([formatTarget(learner.selector.next()), formatTarget(learner.selector.next())], [

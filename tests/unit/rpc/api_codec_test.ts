@@ -86,7 +86,11 @@ function classOf(field: DescField): "key" | "boundary" | "opaque" {
 }
 
 /** Builds a fully populated message twice: with user keys and with encoded keys. */
-function pairOf(desc: DescMessage, random: SeededRandom, depth = DEPTH): { user: Message; cluster: Message } {
+function randomMessagePair(
+  desc: DescMessage,
+  random: SeededRandom,
+  depth = DEPTH,
+): { user: Message; cluster: Message } {
   const user = reflect(desc, create(desc));
   const cluster = reflect(desc, create(desc));
   for (const field of desc.fields) {
@@ -98,7 +102,7 @@ function pairOf(desc: DescMessage, random: SeededRandom, depth = DEPTH): { user:
       let pair: { user: unknown; cluster: unknown };
       if (kind === "message" && field.message !== undefined) {
         if (depth === 0) continue;
-        const inner = pairOf(field.message, random, depth - 1);
+        const inner = randomMessagePair(field.message, random, depth - 1);
         pair = { user: reflect(field.message, inner.user), cluster: reflect(field.message, inner.cluster) };
       } else if (kind === "scalar" && field.scalar === ScalarType.BYTES) {
         const key = bytes(`${field.localName}-${random.int(1_000)}`);
@@ -141,7 +145,7 @@ describe("API V2 codec", () => {
   for (const name of NAMES) {
     it(`[KS-007] [KS-009] ${name}: prefixes every request key without mutating the request`, () => {
       const { input } = messagesOf(name);
-      const { user, cluster } = pairOf(input, new SeededRandom(1));
+      const { user, cluster } = randomMessagePair(input, new SeededRandom(1));
       // `KvPair.error` is only set in responses, so remove it from the request.
       for (const body of [user, cluster]) {
         for (const pair of (body as { pairs?: { error?: unknown }[] }).pairs ?? []) delete pair.error;
@@ -153,7 +157,7 @@ describe("API V2 codec", () => {
 
     it(`[KS-008] ${name}: strips the prefix from every response key without mutating the response`, () => {
       const { output } = messagesOf(name);
-      const { user, cluster } = pairOf(output, new SeededRandom(2));
+      const { user, cluster } = randomMessagePair(output, new SeededRandom(2));
       const before = clone(output, cluster);
       assert.deepEqual({ ...V2.decodeResponse(command(name), cluster) }, { ...user });
       assert.deepEqual(cluster, before);
@@ -162,7 +166,7 @@ describe("API V2 codec", () => {
     it(`[KS-008] ${name}: decodes the keys of a region error`, () => {
       const { output } = messagesOf(name);
       if (!output.fields.some(({ localName }) => localName === "regionError")) return;
-      const { user, cluster } = pairOf(ErrorSchema, new SeededRandom(3));
+      const { user, cluster } = randomMessagePair(ErrorSchema, new SeededRandom(3));
       const decoded = V2.decodeResponse(command(name), create(output, { regionError: cluster } as never));
       assert.deepEqual({ ...(decoded as { regionError?: unknown }).regionError as object }, { ...user });
     });

@@ -7,7 +7,7 @@ import * as fc from "fast-check";
 import * as kvrpc from "../../../gen/kvrpcpb_pb.ts";
 import * as tikv from "../../../gen/tikvpb_pb.ts";
 import { type CommandName, COMMANDS } from "../../../src/rpc/commands/table.ts";
-import { arbitraryMessage, plain } from "../../helpers/arbitraries.ts";
+import { arbitraryMessage, toPlainObject } from "../../helpers/arbitraries.ts";
 
 const commands = Object.values(COMMANDS);
 
@@ -154,9 +154,9 @@ test("a command with a generated codec omits the Context and copies its response
     const bytes = toBinary(kvrpc.RawCASRequestSchema, body as kvrpc.RawCASRequest);
     assert.deepEqual(command.encode(body as kvrpc.RawCASRequest), bytes);
     const input = toBinary(kvrpc.RawCASResponseSchema, response as kvrpc.RawCASResponse);
-    const expected = plain(fromBinary(kvrpc.RawCASResponseSchema, input.slice()));
+    const expected = toPlainObject(fromBinary(kvrpc.RawCASResponseSchema, input.slice()));
     const decoded = command.decode(input);
     input.fill(0);
-    assert.deepEqual(plain(decoded), expected);
+    assert.deepEqual(toPlainObject(decoded), expected);
   }));
 });

@@ -139,7 +139,7 @@ test("stream() applies backpressure to its input", async () => {
   const { network, connect } = setUp(tsoService([]), { windowMessages: 3 });
   network.setLink("pd:1", "silent");
   const response = connect.stream(PD.method.tso, undefined, undefined, undefined, input());
-  for (let turn = 0; turn < 100; turn++) await undefined;
+  for (let tick = 0; tick < 100; tick++) await undefined;
   assert.ok(consumedInputs.length <= 4, `took ${consumedInputs.length} messages`);
   network.setLink("pd:1", "up");
   let received = 0;
@@ -163,7 +163,7 @@ test("stream() cancels the call and the input when its consumer exits early", as
     assert.equal(reply.count, 1);
     break;
   }
-  for (let turn = 0; turn < 50; turn++) await undefined;
+  for (let tick = 0; tick < 50; tick++) await undefined;
   assert.equal(network.openCalls("pd:1"), 0);
   assert.equal(calls[0]?.signal.aborted, true);
   assert.equal(isReturned, true);
@@ -226,7 +226,7 @@ test("stream() fails as overloaded if its consumer lags by more than maxQueuedBy
   const { network, connect } = setUp(tsoService([]), { maxQueuedBytes: 10 });
   const input = counts(...Array.from({ length: 20 }, (_, index) => index + 1));
   const response = await connect.stream(PD.method.tso, undefined, undefined, undefined, input);
-  for (let turn = 0; turn < 200; turn++) await undefined;
+  for (let tick = 0; tick < 200; tick++) await undefined;
   assert.equal(network.openCalls("pd:1"), 0);
   const iterator = response.message[Symbol.asyncIterator]();
   await assert.rejects(async () => {

@@ -7,10 +7,10 @@ import * as fc from "fast-check";
 import { type Context, ContextSchema, ResourceControlContextSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { type ContextFields, encodeFields, encodeRegionContext } from "../../../src/rpc/commands/context.ts";
-import { arbitraryMessage, plain } from "../../helpers/arbitraries.ts";
+import { arbitraryMessage, toPlainObject } from "../../helpers/arbitraries.ts";
 
 // Context fields that this test does not generate.
-const UNUSED = [
+const UNUSED_FIELDS = [
   "recordTimeStat",
   "recordScanStat",
   "traceId",
@@ -51,7 +51,7 @@ test("[RPC-029] a region Context round-trips through the generated decoder", () 
     keyspaceName: "orders",
     clusterId: 2n ** 63n,
   });
-  assert.deepEqual(plain(fromBinary(ContextSchema, bytes)), plain(expected));
+  assert.deepEqual(toPlainObject(fromBinary(ContextSchema, bytes)), toPlainObject(expected));
 });
 
 test("[RPC-029] peer roles encode to their metapb.PeerRole numbers", () => {
@@ -66,10 +66,10 @@ test("[RPC-029] peer roles encode to their metapb.PeerRole numbers", () => {
 test("[RPC-029] every per-request Context field round-trips through the generated decoder", () => {
   const names = ["regionId", "regionEpoch", "peer", "apiVersion", "keyspaceId", "keyspaceName", "clusterId"];
   const messages = arbitraryMessage(ContextSchema, {
-    without: [...UNUSED, ...names, "resourceControlContext"],
+    without: [...UNUSED_FIELDS, ...names, "resourceControlContext"],
   });
-  const control = fc.option(fc.record({ name: fc.string() }), { nil: undefined });
-  fc.assert(fc.property(messages, control, (message, control) => {
+  const resourceControl = fc.option(fc.record({ name: fc.string() }), { nil: undefined });
+  fc.assert(fc.property(messages, resourceControl, (message, resourceControl) => {
     const generatedContext = message as Context;
     const expectedContext = create(ContextSchema, {
       ...generatedContext,
@@ -79,18 +79,21 @@ test("[RPC-029] every per-request Context field round-trips through the generate
       diskFullOpt: generatedContext.diskFullOpt === NEGATIVE ? 0 : generatedContext.diskFullOpt,
       requestOrigin: generatedContext.requestOrigin === NEGATIVE ? 0 : generatedContext.requestOrigin,
       maxExecutionDurationMs: BigInt.asUintN(32, generatedContext.maxExecutionDurationMs),
-      ...(control === undefined ? {} : {
+      ...(resourceControl === undefined ? {} : {
         resourceControlContext: create(ResourceControlContextSchema, {
-          resourceGroupName: control.name,
+          resourceGroupName: resourceControl.name,
         }),
       }),
     });
     const fields = {
       ...expectedContext,
       maxExecutionDurationMs: Number(expectedContext.maxExecutionDurationMs),
-      resourceGroup: control?.name,
+      resourceGroup: resourceControl?.name,
     } as ContextFields;
-    assert.deepEqual(plain(fromBinary(ContextSchema, encodeFields(fields))), plain(expectedContext));
+    assert.deepEqual(
+      toPlainObject(fromBinary(ContextSchema, encodeFields(fields))),
+      toPlainObject(expectedContext),
+    );
   }));
 });
 

@@ -20,7 +20,7 @@ import { encodeHeaders, HpackDecoder } from "../../../src/rpc/edge/hpack.ts";
 import type { Stream } from "../../../src/rpc/edge/stream.ts";
 import { END_STREAM, H2_ERROR } from "../../../src/rpc/http2/connector.ts";
 import { SeededRandom } from "../../../src/testing/mod.ts";
-import { mutated } from "../../helpers/mutations.ts";
+import { randomMutation } from "../../helpers/mutations.ts";
 import { forEachSeed } from "../../simulation/seeds.ts";
 
 function frame(type: number, flags: number, streamId: number, ...parts: ArrayLike<number>[]): Uint8Array {
@@ -278,7 +278,7 @@ const SAMPLES = [
 function outcomeOf(
   bytes: Uint8Array,
   nextSize: () => number,
-): { failure: string | undefined; seen: unknown } {
+): { failure: string | undefined; observed: unknown } {
   const client = new Client();
   const streams = [client.open(), client.open(), client.open()];
   for (const stream of streams) stream.end(new Uint8Array(50));
@@ -292,7 +292,7 @@ function outcomeOf(
   const sent = client.sentDataBytes();
   client.connection.destroy(H2_ERROR.NO_ERROR);
   const codes = streams.map(({ rstCode }) => rstCode ?? assert.fail("a stream has outlived its connection"));
-  return { failure, seen: [client.events, sent, codes] };
+  return { failure, observed: [client.events, sent, codes] };
 }
 
 test("fuzz: mutated frames fail only with a protocol error, independent of chunk size", async () => {
@@ -300,7 +300,7 @@ test("fuzz: mutated frames fail only with a protocol error, independent of chunk
   await forEachSeed(1, (seed) => {
     const random = new SeededRandom(seed);
     for (let i = 0; i < 1_500; i++) {
-      const bytes = mutated(random, SAMPLES);
+      const bytes = randomMutation(random, SAMPLES);
       const unchunkedOutcome = outcomeOf(bytes, () => bytes.length);
       assert.deepEqual(outcomeOf(bytes, () => 1 + random.int(20)), unchunkedOutcome);
       failures.add(unchunkedOutcome.failure?.replace(/\d+/g, "N"));

@@ -10,7 +10,7 @@ import {
   streamTransport,
   webSocketDialer,
 } from "../../../src/rpc/edge/mod.ts";
-import { within } from "../../helpers/wire.ts";
+import { wireOptions } from "../../helpers/wire.ts";
 
 const PD = { address: "pd.invalid:2379", kind: "pd" } as const;
 
@@ -30,7 +30,7 @@ function scriptedDialer(chunks: readonly unknown[]): Dialer {
 test("a call fails with an unsupported error if the dialer's chunks are not Uint8Arrays", async () => {
   for (const chunk of [new ArrayBuffer(9), "text"]) {
     const transport = streamTransport(scriptedDialer([chunk]))();
-    await assert.rejects(transport.unary(PD, "/test/A", new Uint8Array(0), within()), {
+    await assert.rejects(transport.unary(PD, "/test/A", new Uint8Array(0), wireOptions()), {
       kind: "unsupported",
       message: /Uint8Array/,
     });
@@ -54,7 +54,7 @@ test("1xx HTTP responses are skipped, up to a limit", async () => {
   const responseAfter = async (count: number): Promise<unknown> => {
     const text = "HTTP/1.1 100 Continue\r\n\r\n".repeat(count) + "HTTP/1.1 204 No Content\r\n\r\n";
     const transport = streamTransport(scriptedDialer([new TextEncoder().encode(text)]))();
-    return await transport.http?.(PD, { method: "GET", target: "/" }, within());
+    return await transport.http?.(PD, { method: "GET", target: "/" }, wireOptions());
   };
   assert.deepEqual(await responseAfter(2), { status: 204, body: new Uint8Array(0) });
   await assert.rejects(responseAfter(100), { message: /not valid HTTP/, isMaybeExecuted: true });

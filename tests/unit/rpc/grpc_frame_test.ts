@@ -59,9 +59,9 @@ test("FrameDecoder rejects compressed messages and unknown flags", () => {
   const compressed = encodeFrame(bytesOf(3, 1));
   compressed[0] = 1;
   throwsKind(() => decodeAll([compressed]), "protocol");
-  const unknown = encodeFrame(bytesOf(3, 1));
-  unknown[0] = 0x80;
-  throwsKind(() => decodeAll([unknown]), "protocol");
+  const unknownFlagFrame = encodeFrame(bytesOf(3, 1));
+  unknownFlagFrame[0] = 0x80;
+  throwsKind(() => decodeAll([unknownFlagFrame]), "protocol");
 });
 
 test("FrameDecoder rejects input that ends inside a frame", () => {

@@ -140,11 +140,11 @@ test("a service receives the metadata, path, address and remaining timeout", asy
 
 test("a call is reported as not executed if the address has no listener or refuses connections", async () => {
   const net = setup();
-  const unbound = open(net, {}, { address: "unbound:1", kind: "store" });
-  unbound.stream.send(new Uint8Array(1));
+  const unboundStream = open(net, {}, { address: "unbound:1", kind: "store" });
+  unboundStream.stream.send(new Uint8Array(1));
   net.network.setLink(ADDRESS, "refusing");
-  const refused = await rpcError(unary(net));
-  for (const status of [unbound.status(), refused]) {
+  const connectError = await rpcError(unary(net));
+  for (const status of [unboundStream.status(), connectError]) {
     assert.deepEqual([status.code, status.origin, status.isMaybeExecuted], [
       GRPC.UNAVAILABLE,
       "transport",
@@ -158,14 +158,17 @@ test("a call is reported as not executed if the address has no listener or refus
 test("cut() fails all calls of an address on both sides and drops in-flight messages", async () => {
   const signals: AbortSignal[] = [];
   const net = setup((call) => (signals.push(call.signal), echo(call)));
-  const [used, unused] = [open(net), open(net)];
+  const [usedStream, unusedStream] = [open(net), open(net)];
   await net.clock.advance(0);
-  used.stream.send(new Uint8Array([1]));
+  usedStream.stream.send(new Uint8Array([1]));
   net.network.cut(ADDRESS);
   await net.clock.advance(0);
-  assert.deepEqual([used.received, unused.received], [["status 14"], ["status 14"]]);
-  assert.deepEqual([used.status().isMaybeExecuted, unused.status().isMaybeExecuted], [true, false]);
-  assert.deepEqual(used.status().connection, { address: ADDRESS, version: 1 });
+  assert.deepEqual([usedStream.received, unusedStream.received], [["status 14"], ["status 14"]]);
+  assert.deepEqual([usedStream.status().isMaybeExecuted, unusedStream.status().isMaybeExecuted], [
+    true,
+    false,
+  ]);
+  assert.deepEqual(usedStream.status().connection, { address: ADDRESS, version: 1 });
   assert.deepEqual(signals.map(({ aborted }) => aborted), [true, true]);
   assert.equal(await unary(net), 7);
 });
@@ -280,23 +283,23 @@ test("connect() resolves only if the address is reachable", async () => {
     "connection",
   );
   net.network.setLink(ADDRESS, "silent");
-  const slow = rpcError(net.transport.connect(ENDPOINT, Deadline.after(net.clock, 10)));
-  assert.equal((await net.clock.run(slow)).kind, "timeout");
+  const timeoutError = rpcError(net.transport.connect(ENDPOINT, Deadline.after(net.clock, 10)));
+  assert.equal((await net.clock.run(timeoutError)).kind, "timeout");
 });
 
 test("closeAddress() keeps connections newer than the given version", async () => {
   const net = setup();
-  const old = open(net);
+  const oldStream = open(net);
   await net.clock.advance(0);
   net.transport.closeAddress(ADDRESS, 1);
-  const fresh = open(net);
+  const newStream = open(net);
   const other = open(net, {}, { ...ENDPOINT, lane: 1 });
   net.transport.closeAddress(ADDRESS, 1);
   await net.clock.advance(0);
-  assert.deepEqual([old.received, fresh.received, other.received], [["status 14"], [], []]);
+  assert.deepEqual([oldStream.received, newStream.received, other.received], [["status 14"], [], []]);
   net.transport.closeAddress(ADDRESS);
   await net.clock.advance(0);
-  assert.deepEqual([fresh.status().connection?.version, other.status().connection?.version], [2, 3]);
+  assert.deepEqual([newStream.status().connection?.version, other.status().connection?.version], [2, 3]);
 });
 
 test("an address allows only one listener, and closing the listener fails its calls and frees the address", async () => {

@@ -22,15 +22,15 @@ test("[RPC-020] [RPC-021] interceptors run for each attempt before it is batched
     }
   };
   const store = new ScriptedStore({ autoRespond: true, interceptors: [interceptor("a"), interceptor("b")] });
-  const plain = { key: new Uint8Array([7]) };
-  await store.send("RawGet", plain, { regionId: 5n });
+  const requestBody = { key: new Uint8Array([7]) };
+  await store.send("RawGet", requestBody, { regionId: 5n });
   assert.deepEqual(log, ["a in", "b in", "b out", "a out"]);
   const [call = assert.fail("nothing was intercepted")] = calls;
   assert.deepEqual(
     [call.method, call.attempt, call.operation, call.store, call.regionId, call.signal],
     ["RawGet", 1, "RawGet", { address: ADDRESS }, 5n, undefined],
   );
-  assert.equal(call.request, plain);
+  assert.equal(call.request, requestBody);
 });
 
 test("[RPC-021] an interceptor can short-circuit an attempt with its own result or error", async () => {
@@ -99,20 +99,20 @@ test("[RPC-020] interceptors run once for a collapsed request, and its callers t
       return next(call);
     }],
   });
-  const [shortCall, ...long] = [resolve(store, { timeoutMs: 10 }), resolve(store), resolve(store)];
+  const [shortCall, ...longCalls] = [resolve(store, { timeoutMs: 10 }), resolve(store), resolve(store)];
   await assert.rejects(store.clock.run(shortCall as Promise<unknown>), TimeoutError);
   store.stream(0).respond(store.stream(0).batches.flat());
-  await Promise.all(long);
+  await Promise.all(longCalls);
   assert.deepEqual(actual, ["KvResolveLock"]);
   assert.equal(store.clock.pendingTimers, 0);
 });
 
 test("[RPC-019] one caller's timeout does not cancel a collapsed request", async () => {
   const store = new ScriptedStore();
-  const [shortCall, long] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
+  const [shortCall, longCalls] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
   await assert.rejects(store.clock.run(shortCall), TimeoutError);
   store.stream(0).respond(store.stream(0).batches.flat());
-  await long;
+  await longCalls;
   assert.equal(store.clock.pendingTimers, 0);
 });
 

@@ -78,8 +78,8 @@ function pdAt(now: bigint): Pd {
   };
 }
 
-async function send(time: Pd, name: CommandName, body: object): Promise<unknown> {
-  const store = new ScriptedStore({ autoRespond: true, time });
+async function send(clusterTime: Pd, name: CommandName, body: object): Promise<unknown> {
+  const store = new ScriptedStore({ autoRespond: true, time: clusterTime });
   try {
     await store.clock.run(store.send(name, body as BodyOf<typeof name>));
     return "sent";
@@ -99,8 +99,8 @@ test("[REG-051] a request with a timestamp ahead of PD is not sent", async () =>
         CACHED_TS + 1n,
       ]] as const
     ) {
-      const time = pdAt(now);
-      outcomes.push([await send(time, name, bodyAt(ts)), time.requests]);
+      const clusterTime = pdAt(now);
+      outcomes.push([await send(clusterTime, name, bodyAt(ts)), clusterTime.requests]);
     }
     assert.deepEqual(outcomes, [["sent", 0], ["sent", 1], ["misuse", 1]], name);
   }
@@ -113,8 +113,8 @@ test('the maximum timestamp is accepted where it means "latest" or "all"', async
     ["KvCheckTxnStatus", { lockTs: 1n, currentTs: MAX_TS, callerStartTs: MAX_TS }],
   ];
   for (const [name, body] of requests) {
-    const time = pdAt(CACHED_TS);
-    assert.deepEqual([await send(time, name, body), time.requests], ["sent", 0], name);
+    const clusterTime = pdAt(CACHED_TS);
+    assert.deepEqual([await send(clusterTime, name, body), clusterTime.requests], ["sent", 0], name);
   }
 });
 
@@ -122,8 +122,11 @@ test("a store-computed timestamp is validated with PD only if it is more than a 
   for (const [name, bodyAt] of FROM_STORES) {
     const outcomes: unknown[] = [];
     for (const aheadMs of [0n, 1_000n, 1_001n, 3_600_000n]) {
-      const time = pdAt(CACHED_TS);
-      outcomes.push([await send(time, name, bodyAt(CACHED_TS + (aheadMs << 18n))), time.requests]);
+      const clusterTime = pdAt(CACHED_TS);
+      outcomes.push([
+        await send(clusterTime, name, bodyAt(CACHED_TS + (aheadMs << 18n))),
+        clusterTime.requests,
+      ]);
     }
     assert.deepEqual(outcomes, [["sent", 0], ["sent", 0], ["misuse", 1], ["misuse", 1]], name);
   }
@@ -147,8 +150,8 @@ test("timestamps set by an interceptor are validated too", async () => {
 
 test("a request fails as not executed if PD is unavailable to validate its timestamp", async () => {
   const outage = new TikvError("timeout", "PD is unavailable");
-  const time: ClusterTime = { last: CACHED_TS, timestamp: () => Promise.reject(outage) };
-  const store = new ScriptedStore({ autoRespond: true, time });
+  const clusterTime: ClusterTime = { last: CACHED_TS, timestamp: () => Promise.reject(outage) };
+  const store = new ScriptedStore({ autoRespond: true, time: clusterTime });
   const sendPromise = store.clock.run(
     store.send("KvPrewrite", { ...prewrite, startVersion: CACHED_TS + 1n }),
   );

@@ -6,7 +6,7 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 
 /** Runs 1,000 microtasks, then logs `name`. */
 async function chain(log: string[], name: string): Promise<void> {
-  for (let turn = 0; turn < 1_000; turn++) await undefined;
+  for (let tick = 0; tick < 1_000; tick++) await undefined;
   log.push(name);
 }
 
@@ -33,9 +33,9 @@ test("run() drains microtasks before advancing time", async () => {
 
 test("run() rejects at its time limit or when no timer is pending", async () => {
   const clock = new ManualClock(0);
-  const never = new Promise<never>(() => {});
-  await assert.rejects(clock.run(never), /no timer is left/);
+  const neverSettles = new Promise<never>(() => {});
+  await assert.rejects(clock.run(neverSettles), /no timer is left/);
   clock.timer(11, () => {});
-  await assert.rejects(clock.run(never, 10), /pending after 10 ms/);
+  await assert.rejects(clock.run(neverSettles, 10), /pending after 10 ms/);
   assert.equal(clock.now(), 0);
 });

@@ -179,7 +179,7 @@ test("[KV-011] [KV-019] [TXN-163] [TXN-170] locks in a keyspace are resolved and
   const client = await clock.run(connect(cluster, { keyspace: "orders" }));
   await cluster.split("m", { keyspace: "orders" });
   // Drop every Commit request except the primary's.
-  using _lost = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.dropRequest());
+  using _dropRule = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.dropRequest());
   const txn = await clock.run(client.begin({ commit: "2pc" }));
   txn.put("a", "1");
   txn.put("z", "2");

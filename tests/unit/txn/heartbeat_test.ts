@@ -48,23 +48,23 @@ test("[TXN-123] heartbeats start once the primary is locked, and each sets the l
 test("[TXN-123] heartbeats stop on commit, rollback, failure and close()", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
-  for (const ending of ["rollback", "commit", "no writes", "failure", "close"]) {
+  for (const termination of ["rollback", "commit", "no writes", "failure", "close"]) {
     const client = await openRecording(fixture);
     const txn = await begin(fixture, client);
     await clock.run(txn.lock(["a"]));
     await clock.advance(11_000);
-    if (ending !== "no writes") txn.put("a", "1");
-    if (ending === "rollback") await clock.run(txn.rollback());
-    if (ending === "commit" || ending === "no writes") await clock.run(txn.commit());
-    if (ending === "failure") {
+    if (termination !== "no writes") txn.put("a", "1");
+    if (termination === "rollback") await clock.run(txn.rollback());
+    if (termination === "commit" || termination === "no writes") await clock.run(txn.commit());
+    if (termination === "failure") {
       fixture.cluster.losePessimisticLocks("a");
       await seed(fixture, await openRecording(fixture), { a: "2" });
       await assert.rejects(clock.run(txn.commit()));
     }
-    if (ending === "close") await clock.run(client.parts.close());
+    if (termination === "close") await clock.run(client.parts.close());
     await clock.advance(60_000);
-    assert.equal(sentHeartbeats(client).length, 1, ending);
-    assert.deepEqual(await locksIn(fixture, await openRecording(fixture)), [], ending);
+    assert.equal(sentHeartbeats(client).length, 1, termination);
+    assert.deepEqual(await locksIn(fixture, await openRecording(fixture)), [], termination);
   }
 });
 

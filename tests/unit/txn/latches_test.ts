@@ -45,7 +45,7 @@ test("[TXN-088] latches on different keys do not block, and waiters on one key a
   const first = await acquire("ab", at(1));
   await acquire("cd", at(1));
   const order: string[] = [];
-  const waiting = ["b", "bx", "xb"].map((keys, index) =>
+  const waiters = ["b", "bx", "xb"].map((keys, index) =>
     acquire([...keys].sort().join(""), at(2)).then((guard) => {
       order.push(`${index}`);
       return guard;
@@ -54,17 +54,17 @@ test("[TXN-088] latches on different keys do not block, and waiters on one key a
   await clock.advance(0);
   assert.deepEqual(order, []);
   first.release();
-  for (const next of waiting) (await next).release();
+  for (const next of waiters) (await next).release();
   assert.deepEqual(order, ["0", "1", "2"]);
 });
 
 test("[TXN-088] acquire() fails if the key was committed after startTs, and succeeds otherwise", async () => {
   const { clock, acquire } = setUp();
   const holder = await acquire("k", at(1));
-  const early = acquire("k", at(2));
-  const late = acquire("k", at(5));
-  const secondEarly = acquire("k", at(3));
-  const states = [early, late, secondEarly].map((promise) => stateOf(clock, promise));
+  const earlyWaiter = acquire("k", at(2));
+  const lateWaiter = acquire("k", at(5));
+  const secondEarlyWaiter = acquire("k", at(3));
+  const states = [earlyWaiter, lateWaiter, secondEarlyWaiter].map((promise) => stateOf(clock, promise));
   holder.release(at(4));
   // Waiters with a startTs below the commitTs fail immediately, even if another waiter is ahead of them in
   // the queue.
@@ -82,9 +82,9 @@ test("[TXN-088] acquire() fails if the key was committed after startTs, and succ
 test("[T-68] [TXN-088] releasing a latch without a commitTs causes no write conflict for its waiters", async () => {
   const { clock, acquire, latches } = setUp();
   const failed = await acquire("k", at(1));
-  const waiting = acquire("k", at(0));
+  const waiters = acquire("k", at(0));
   failed.release();
-  const next = await waiting;
+  const next = await waiters;
   next.release();
   assert.equal(latches.size, 0);
   assert.equal(await stateOf(clock, acquire("k", at(0))), "held");
@@ -129,10 +129,10 @@ test("[TXN-088] an abort or timeout cancels a wait, and the latch passes to the 
   longHolder.release();
   // A latch granted and aborted in the same tick must not leak.
   const nextHolder = await acquire("z", at(2));
-  const late = new AbortController();
-  const granted = acquire("z", at(3), late.signal);
+  const lateWaiter = new AbortController();
+  const granted = acquire("z", at(3), lateWaiter.signal);
   const failed = granted.then((guard) => guard.release(), () => {});
-  late.abort(reason);
+  lateWaiter.abort(reason);
   nextHolder.release();
   await failed;
   assert.equal(await stateOf(clock, acquire("z", at(4))), "held");
@@ -147,12 +147,12 @@ test("[TXN-088] old latch entries are evicted by TSO time, and held or recent en
   // The slot is over capacity, but no entry is old enough to evict.
   (await acquire("e", at(50))).release(at(60));
   assert.equal(latches.size, 6);
-  const late = await acquire("f", at(130));
+  const lateWaiter = await acquire("f", at(130));
   assert.equal(latches.size, 3);
   assert.equal(await stateOf(clock, acquire("a", at(1))), "held");
   assert.equal(await stateOf(clock, acquire("e", at(1))), "local-latch");
   heldGuard.release();
-  late.release();
+  lateWaiter.release();
 });
 
 test("[TXN-088] all slots are swept once per minute of TSO time", async () => {

@@ -182,21 +182,21 @@ test("retries stop within the timeout, with the last conflict as the cause", asy
 test("[TXN-013] an abort interrupts both the callback and the backoff", async () => {
   const reason = new Error("canceled");
   const hangingFixture = setUp();
-  const whileRunning = new AbortController();
+  const attemptAbort = new AbortController();
   await assert.rejects(
     hangingFixture.run((): Promise<void> => {
-      queueMicrotask(() => whileRunning.abort(reason));
+      queueMicrotask(() => attemptAbort.abort(reason));
       return new Promise(() => {});
-    }, { signal: whileRunning.signal }),
+    }, { signal: attemptAbort.signal }),
     (error) => error === reason,
   );
   assert.deepEqual(hangingFixture.steps, ["prepare 1", "abandon 1"]);
 
   const backoffFixture = setUp();
-  const duringBackoff = new AbortController();
+  const backoffAbort = new AbortController();
   const runPromise = backoffFixture.run(() => {
     throw conflict("k");
-  }, { signal: duringBackoff.signal, onRetry: () => queueMicrotask(() => duringBackoff.abort(reason)) });
+  }, { signal: backoffAbort.signal, onRetry: () => queueMicrotask(() => backoffAbort.abort(reason)) });
   await assert.rejects(runPromise, (error) => error === reason);
   assert.equal(backoffFixture.plans.length, 1);
   assert.equal(backoffFixture.clock.pendingTimers, 0);

@@ -9,7 +9,7 @@ interface Span {
   readonly name: string;
   readonly attributes: Readonly<Record<string, SpanValue>>;
   isError: boolean;
-  ends: number;
+  endCount: number;
 }
 
 function recorder(): { readonly spans: Span[]; readonly tracer: TracerLike } {
@@ -18,9 +18,13 @@ function recorder(): { readonly spans: Span[]; readonly tracer: TracerLike } {
     spans,
     tracer: {
       startSpan(name, options): SpanLike {
-        const span: Span = { name, attributes: options?.attributes ?? {}, isError: false, ends: 0 };
+        const span: Span = { name, attributes: options?.attributes ?? {}, isError: false, endCount: 0 };
         spans.push(span);
-        return { setAttribute: () => {}, setStatus: () => span.isError = true, end: () => void span.ends++ };
+        return {
+          setAttribute: () => {},
+          setStatus: () => span.isError = true,
+          end: () => void span.endCount++,
+        };
       },
     },
   };
@@ -48,9 +52,9 @@ test("[CFG-028] [OBS-050] each transaction call and scan page has a span, and no
     "txn.scan",
     "txn.commit",
   ]);
-  for (const { name, attributes, ends, isError } of spans) {
+  for (const { name, attributes, endCount, isError } of spans) {
     assert.deepEqual(attributes, { "db.system.name": "tikv", "db.operation.name": name });
-    assert.deepEqual([ends, isError], [1, false]);
+    assert.deepEqual([endCount, isError], [1, false]);
   }
 });
 
@@ -64,7 +68,7 @@ test("a call that fails ends its span with an error", async () => {
   txn.put("a", "1");
   await seed(fixture, other, { a: "2" });
   await assert.rejects(clock.run(txn.commit()));
-  assert.deepEqual(spans.map(({ name, isError, ends }) => [name, isError, ends]), [
+  assert.deepEqual(spans.map(({ name, isError, endCount }) => [name, isError, endCount]), [
     ["begin", false, 1],
     ["txn.commit", true, 1],
   ]);

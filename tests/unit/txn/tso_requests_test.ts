@@ -16,7 +16,7 @@ interface CountingClient {
   readonly txns: Transactions;
   snapshot(options: SnapshotOptions): Promise<Timestamp>;
   /** Returns the number of TSO requests since the last call. */
-  take(): number;
+  takeTsoCount(): number;
 }
 
 async function openCountingClient(fixture: TxnFixture): Promise<CountingClient> {
@@ -40,7 +40,7 @@ async function openCountingClient(fixture: TxnFixture): Promise<CountingClient> 
       await fixture.clock.run(snapshot.get("a"));
       return snapshot.ts;
     },
-    take: () => {
+    takeTsoCount: () => {
       const count = requests;
       requests = 0;
       return count;
@@ -67,69 +67,69 @@ const COMMITS: readonly {
 for (const { name, options, lock = 0, commit } of COMMITS) {
   test(`[TXN-021] ${name} makes the expected TSO requests at begin, lock and commit`, async () => {
     await using fixture = await startTxnFixture();
-    const { txns, take } = await openCountingClient(fixture);
+    const { txns, takeTsoCount } = await openCountingClient(fixture);
     const txn = await fixture.clock.run(txns.begin(options));
-    assert.equal(take(), 1);
+    assert.equal(takeTsoCount(), 1);
     await fixture.clock.run(txn.get("a"));
     await fixture.clock.run(txn.batchGet(["a", "b"]));
     await fixture.clock.run(txn.scan({}).toArray());
-    assert.equal(take(), 0);
+    assert.equal(takeTsoCount(), 0);
     txn.put("a", "1");
     if (lock > 0) await fixture.clock.run(txn.lock(["a"]));
-    assert.equal(take(), lock);
+    assert.equal(takeTsoCount(), lock);
     await fixture.clock.run(txn.commit());
-    assert.equal(take(), commit);
+    assert.equal(takeTsoCount(), commit);
   });
 }
 
 test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO request', async () => {
   await using fixture = await startTxnFixture();
-  const { snapshot, take } = await openCountingClient(fixture);
+  const { snapshot, takeTsoCount } = await openCountingClient(fixture);
   const ts = await snapshot({});
-  assert.equal(take(), 1);
+  assert.equal(takeTsoCount(), 1);
   await snapshot({ ts });
   await snapshot({ ts: "latest" });
-  assert.equal(take(), 0);
+  assert.equal(takeTsoCount(), 0);
 });
 
 test("[TXN-021] a read-only commit and a rollback make no TSO request", async () => {
   await using fixture = await startTxnFixture();
-  const { txns, take } = await openCountingClient(fixture);
+  const { txns, takeTsoCount } = await openCountingClient(fixture);
   const reader = await fixture.clock.run(txns.begin());
   await fixture.clock.run(reader.get("a"));
   await fixture.clock.run(reader.commit());
   const aborted = await fixture.clock.run(txns.begin());
   aborted.put("a", "1");
   await fixture.clock.run(aborted.rollback());
-  assert.equal(take(), 2);
+  assert.equal(takeTsoCount(), 2);
 });
 
 test("[TXN-021] an async commit that falls back to 2PC makes one extra TSO request", async () => {
   await using fixture = await startTxnFixture();
-  const { txns, take } = await openCountingClient(fixture);
+  const { txns, takeTsoCount } = await openCountingClient(fixture);
   const otherClient = await openCountingClient(fixture);
   const txn = await fixture.clock.run(txns.begin({ commit: "async" }));
   txn.put("a", "1");
-  take();
-  using _slow = fixture.cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(3_000));
+  takeTsoCount();
+  using _delayRule = fixture.cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(3_000));
   const commitPromise = txn.commit();
   await fixture.clock.advance(2_900);
   // This read raises max_ts above the prewrite's max_commit_ts, which forces the fallback.
   await otherClient.snapshot({});
   assert.equal((await fixture.clock.run(commitPromise)).path, "2pc");
-  assert.equal(take(), 2);
+  assert.equal(takeTsoCount(), 2);
 });
 
 test("[TXN-021] [TXN-010] [ORA-009] a transaction with the startTs option makes a single TSO request", async () => {
   await using fixture = await startTxnFixture();
-  const { txns, take } = await openCountingClient(fixture);
+  const { txns, takeTsoCount } = await openCountingClient(fixture);
   const other = await openCountingClient(fixture);
   const startTs = await other.snapshot({});
   const txn = await fixture.clock.run(txns.begin({ startTs }));
-  assert.equal(take(), 1);
+  assert.equal(takeTsoCount(), 1);
   await fixture.clock.run(txn.get("a"));
   await fixture.clock.run(txn.get("b"));
-  assert.equal(take(), 0);
+  assert.equal(takeTsoCount(), 0);
   await fixture.clock.run(txn.rollback());
 });
 

@@ -19,10 +19,10 @@ type FinalState =
   | "committed";
 
 interface Phase {
-  readonly what: string;
+  readonly description: string;
   /** Stalls the commit in this phase. */
   readonly stall: (fixture: CommitFixture) => void;
-  readonly ends: Readonly<Partial<Record<Commit, FinalState>>>;
+  readonly finalStates: Readonly<Partial<Record<Commit, FinalState>>>;
   /** Whether readers see the writes afterwards. */
   readonly isCommitted?: Readonly<Partial<Record<Commit, boolean>>>;
 }
@@ -34,40 +34,40 @@ const NO_INTERCEPTORS = { client: { interceptors: [] } } as const;
 
 const PHASES: readonly Phase[] = [
   {
-    what: "while it waits for the TSO",
+    description: "while it waits for the TSO",
     stall: ({ cluster }) => cluster.stallTso(STALL_MS),
     // 2PC fetches its timestamp after the prewrite.
-    ends: { "2pc": "rolled-back", "async": "rolled-back", "1pc": "rolled-back" },
+    finalStates: { "2pc": "rolled-back", "async": "rolled-back", "1pc": "rolled-back" },
   },
   {
-    what: "while the prewrite is in flight",
+    description: "while the prewrite is in flight",
     stall: (fixture) => fixture.fault({ method: "KvPrewrite" }, fault.delay(STALL_MS)),
-    ends: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
+    finalStates: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
     // The delayed prewrite is still applied.
     isCommitted: { "async": true, "1pc": true },
   },
   {
-    what: "while it awaits the prewrite response",
+    description: "while it awaits the prewrite response",
     stall: (fixture) => fixture.fault({ method: "KvPrewrite" }, fault.dropResponse()),
-    ends: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
+    finalStates: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
     isCommitted: { "async": true, "1pc": true },
   },
   {
-    what: "while the primary's commit is in flight",
+    description: "while the primary's commit is in flight",
     stall: (fixture) => fixture.fault({ method: "KvCommit" }, fault.delay(STALL_MS)),
-    ends: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
+    finalStates: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
   {
-    what: "while it awaits the primary's commit response",
+    description: "while it awaits the primary's commit response",
     stall: (fixture) => fixture.fault({ method: "KvCommit" }, fault.dropResponse()),
-    ends: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
+    finalStates: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
   {
-    what: "after it has finished",
+    description: "after it has finished",
     stall: () => {},
-    ends: { "2pc": "committed", "async": "committed", "1pc": "committed" },
+    finalStates: { "2pc": "committed", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
 ];
@@ -104,11 +104,11 @@ const TRIGGERS = {
 } as const;
 
 for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
-  for (const { what, stall, ends, isCommitted = {} } of PHASES) {
-    for (const [commit, finalState] of Object.entries(ends) as [Commit, FinalState][]) {
+  for (const { description, stall, finalStates, isCommitted = {} } of PHASES) {
+    for (const [commit, finalState] of Object.entries(finalStates) as [Commit, FinalState][]) {
       for (const mode of ["optimistic", "pessimistic"] as const) {
         const ids = finalState === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
-        test(`${ids} a commit interrupted by ${trigger} ${what} is ${finalState} (${commit}, ${mode})`, async () => {
+        test(`${ids} a commit interrupted by ${trigger} ${description} is ${finalState} (${commit}, ${mode})`, async () => {
           await using fixture = await CommitFixture.start(NO_INTERCEPTORS);
           const txn = await beginTwoKeyTxn(fixture, { commit, mode });
           stall(fixture);
@@ -249,15 +249,15 @@ test("[TXN-070] calls after a failed or undetermined commit have the commit erro
   const failedTxn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   await fixture.base.put("a");
   const error = await failureOf(fixture.run(failedTxn.commit()));
-  const misuse = await failureOf(failedTxn.get("a")) as { kind: string; cause: unknown };
-  assert.deepEqual([misuse.kind, misuse.cause], ["misuse", error]);
+  const misuseError = await failureOf(failedTxn.get("a")) as { kind: string; cause: unknown };
+  assert.deepEqual([misuseError.kind, misuseError.cause], ["misuse", error]);
   await failedTxn.rollback();
 
   const undeterminedTxn = await fixture.beginWithWrites(["b"], { commit: "2pc" });
   fixture.fault("KvCommit", fault.undeterminedResult());
-  const undetermined = await failureOf(fixture.run(undeterminedTxn.commit()));
+  const undeterminedError = await failureOf(fixture.run(undeterminedTxn.commit()));
   const rejected = await failureOf(undeterminedTxn.rollback()) as { kind: string; cause: unknown };
-  assert.deepEqual([rejected.kind, rejected.cause], ["misuse", undetermined]);
+  assert.deepEqual([rejected.kind, rejected.cause], ["misuse", undeterminedError]);
   await undeterminedTxn[Symbol.asyncDispose]();
   assert.equal(undeterminedTxn.state, "undetermined");
 });
@@ -268,8 +268,8 @@ const CLOSE_CASES: readonly (readonly [what: string, method: string, commit: Com
   ["the commit of the primary", "KvCommit", "2pc", "undetermined"],
 ];
 
-for (const [what, method, commit, finalState] of CLOSE_CASES) {
-  test(`[TXN-070] close() during ${what} leaves the transaction ${finalState}`, async () => {
+for (const [description, method, commit, finalState] of CLOSE_CASES) {
+  test(`[TXN-070] close() during ${description} leaves the transaction ${finalState}`, async () => {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.beginWithWrites(["a", "b"], { commit });
     fixture.fault({ method }, fault.dropResponse());
@@ -288,7 +288,7 @@ for (const [what, method, commit, finalState] of CLOSE_CASES) {
 
 test("[TXN-080] close() waits for secondaries that are being committed", async () => {
   await using fixture = await CommitFixture.start();
-  await using other = await CommitFixture.start({ joins: fixture });
+  await using other = await CommitFixture.start({ sharesClusterWith: fixture });
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   fixture.fault({ method: "KvCommit", key: "x" }, fault.delay(2_000));
   await fixture.run(txn.commit());
@@ -299,7 +299,7 @@ test("[TXN-080] close() waits for secondaries that are being committed", async (
 
 test("[TXN-080] close() waits for secondaries for a bounded time, and readers resolve the remaining locks", async () => {
   await using fixture = await CommitFixture.start();
-  await using other = await CommitFixture.start({ joins: fixture });
+  await using other = await CommitFixture.start({ sharesClusterWith: fixture });
   for (const commit of ["2pc", "async"] as const) {
     const txn = await fixture.beginWithWrites(["a", "x"], { commit });
     if (commit === "async") fixture.fault({ method: "KvCommit" }, fault.dropRequest());
@@ -316,7 +316,7 @@ test("[TXN-080] close() waits for secondaries for a bounded time, and readers re
 
 test("[TXN-081] close() right after a failed commit waits for the rollback", async () => {
   await using fixture = await CommitFixture.start();
-  await using other = await CommitFixture.start({ joins: fixture });
+  await using other = await CommitFixture.start({ sharesClusterWith: fixture });
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   await fixture.base.put("x");
   fixture.fault({ method: "KvBatchRollback" }, fault.delay(500));

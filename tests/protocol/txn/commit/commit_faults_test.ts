@@ -5,7 +5,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sharding } from "../../../helpers/shard.ts";
-import { type EventName, EVENTS, type Outcome, PATHS, type Point, runPoint } from "./fault_points.ts";
+import {
+  type EventName,
+  EVENTS,
+  type FaultPoint,
+  type Outcome,
+  PATHS,
+  runFaultPoint,
+} from "./fault_points.ts";
 
 const outcomes = new Map<Outcome, number>();
 const isInShard = sharding();
@@ -13,8 +20,8 @@ let pointCount = 0;
 let committedCount = 0;
 
 /** Runs one fault point and returns the number of requests that it made. */
-async function runAndCount(point: Point): Promise<number> {
-  const { requests, outcome, isCommitted } = await runPoint(point);
+async function runAndCount(point: FaultPoint): Promise<number> {
+  const { requests, outcome, isCommitted } = await runFaultPoint(point);
   pointCount++;
   if (isCommitted) committedCount++;
   outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1);

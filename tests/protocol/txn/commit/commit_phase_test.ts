@@ -34,10 +34,10 @@ test("[TXN-070] [TXN-021] 2PC prewrites, fetches a timestamp, and commits the pr
     commitTs: request.commitVersion,
     usesAsyncCommit: request.useAsyncCommit,
   }));
-  const common = { primary: "a", startTs: txn.startTs, commitTs, usesAsyncCommit: false };
+  const commonFields = { primary: "a", startTs: txn.startTs, commitTs, usesAsyncCommit: false };
   assert.deepEqual(commits, [
-    { ...common, keys: ["a"], role: CommitRole.Primary },
-    { ...common, keys: ["x"], role: CommitRole.Secondary },
+    { ...commonFields, keys: ["a"], role: CommitRole.Primary },
+    { ...commonFields, keys: ["x"], role: CommitRole.Secondary },
   ]);
   assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
 });
@@ -157,12 +157,12 @@ test("[TXN-079] [TXN-078] [T-19] after CommitTsExpired on the primary, the commi
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   let readPromise: Promise<unknown> | undefined;
-  const accepted: Timestamp[] = [];
+  const acceptedTimestamps: Timestamp[] = [];
   const reported: Timestamp[] = [];
   const other = await fixture.begin({
     commit: "2pc",
     acceptsCommitTs: (ts) => {
-      accepted.push(ts);
+      acceptedTimestamps.push(ts);
       return true;
     },
     checkSchema: async (ts) => {
@@ -182,7 +182,7 @@ test("[TXN-079] [TXN-078] [T-19] after CommitTsExpired on the primary, the commi
   assert.ok(versions[0] !== undefined && commitTs !== undefined && versions[0] < commitTs);
   assert.deepEqual(versions.slice(1), [commitTs, commitTs]);
   // Both timestamps were validated.
-  assert.deepEqual([accepted, reported], [[versions[0], commitTs], [versions[0], commitTs]]);
+  assert.deepEqual([acceptedTimestamps, reported], [[versions[0], commitTs], [versions[0], commitTs]]);
 });
 
 /** Starts a fixture that rewrites the first Commit response. */
@@ -201,11 +201,14 @@ async function withCommitResponse(
   });
 }
 
-function commitTsExpiredResponse(key: string, ahead: bigint): (response: CommitResponse) => CommitResponse {
+function commitTsExpiredResponse(
+  key: string,
+  tsOffset: bigint,
+): (response: CommitResponse) => CommitResponse {
   return (response) => ({
     ...response,
     error: create(KeyErrorSchema, {
-      commitTsExpired: { startTs: 1n, attemptedCommitTs: 5n, key: bytes(key), minCommitTs: 5n + ahead },
+      commitTsExpired: { startTs: 1n, attemptedCommitTs: 5n, key: bytes(key), minCommitTs: 5n + tsOffset },
     }),
   });
 }
@@ -297,19 +300,19 @@ test("[TXN-081] [T-18] [REG-054] the rollback continues after the caller aborts"
 
 test("[TXN-081] a failed 1PC only releases its pessimistic locks", async () => {
   await using fixture = await CommitFixture.start();
-  const optimistic = await fixture.beginWithWrites(["a"], { commit: "1pc" });
+  const optimisticTxn = await fixture.beginWithWrites(["a"], { commit: "1pc" });
   await fixture.base.put("a");
   fixture.clearSent();
-  await assert.rejects(fixture.run(optimistic.commit()), { kind: "write-conflict" });
+  await assert.rejects(fixture.run(optimisticTxn.commit()), { kind: "write-conflict" });
   await fixture.settle();
   assert.deepEqual(fixture.order(), ["Prewrite"]);
 
-  const pessimistic = await fixture.begin({ mode: "pessimistic", commit: "1pc" });
-  await fixture.run(pessimistic.lock(["b", "c"]));
-  for (const key of ["b", "c"]) pessimistic.put(key, "1");
-  pessimistic.insert("a", "1", { lazy: true });
+  const pessimisticTxn = await fixture.begin({ mode: "pessimistic", commit: "1pc" });
+  await fixture.run(pessimisticTxn.lock(["b", "c"]));
+  for (const key of ["b", "c"]) pessimisticTxn.put(key, "1");
+  pessimisticTxn.insert("a", "1", { lazy: true });
   fixture.clearSent();
-  await assert.rejects(fixture.run(pessimistic.commit()), { kind: "key-exists" });
+  await assert.rejects(fixture.run(pessimisticTxn.commit()), { kind: "key-exists" });
   await fixture.settle();
   assert.deepEqual(fixture.order(), ["Prewrite", "PessimisticRollback"]);
   assert.deepEqual(textOf(fixture.bodies("PessimisticRollback")[0]?.keys ?? []), ["b", "c"]);
@@ -453,11 +456,11 @@ test("[TXN-040] onBackground receives each task before it starts, with a promise
     sentBefore.push(fixture.order());
     void task.done.then(() => finishedKinds.push(task.kind));
   };
-  const async = await fixture.beginWithWrites(["a", "x"], { commit: "async", onBackground });
-  await fixture.run(async.commit());
-  const twoPhase = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
+  const asyncCommitTxn = await fixture.beginWithWrites(["a", "x"], { commit: "async", onBackground });
+  await fixture.run(asyncCommitTxn.commit());
+  const twoPhaseTxn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
   fixture.fault({ method: "KvCommit", key: "x" }, fault.delay(100));
-  await fixture.run(twoPhase.commit());
+  await fixture.run(twoPhaseTxn.commit());
   assert.deepEqual(finishedKinds, ["commit"]);
   await fixture.settle(200);
   assert.deepEqual(finishedKinds, ["commit", "commit"]);
@@ -480,18 +483,18 @@ test("[TXN-040] onBackground receives each task before it starts, with a promise
 
 test("[TXN-040] done resolves for a failed task, and an exception from onBackground is ignored", async () => {
   await using fixture = await CommitFixture.start();
-  let hasEnded = false;
+  let hasFinished = false;
   const txn = await fixture.beginWithWrites(["a", "x"], {
     commit: "2pc",
     onBackground: ({ done }) => {
-      void done.then(() => hasEnded = true);
+      void done.then(() => hasFinished = true);
       throw new Error("ignored");
     },
   });
   fixture.fault({ method: "KvCommit", key: "x" }, fault.requestError("no"));
   await fixture.run(txn.commit());
   await fixture.settle(50_000);
-  assert.equal(hasEnded, true);
+  assert.equal(hasFinished, true);
 });
 
 test("[TXN-040] [TXN-080] [T-31] a commit succeeds without background tasks while the client is closing", async () => {

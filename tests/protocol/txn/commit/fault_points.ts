@@ -13,10 +13,10 @@ import type { ClientLayers } from "../../../../src/client/layers.ts";
 import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 
 const ALL_KEYS = ["a", "b", "m", "y", "z"];
-const OLD = "old";
-const NEW = "new";
-const RIVAL = "rival";
-const HELPER = "helper";
+const OLD_VALUE = "old";
+const NEW_VALUE = "new";
+const CONTENDER_VALUE = "rival";
+const RESOLVER_VALUE = "helper";
 
 /** Commit paths under test. */
 export const PATHS: Readonly<
@@ -35,7 +35,7 @@ export const PATHS: Readonly<
 interface EventContext {
   readonly fixture: TxnFixture;
   /** Starts a competing transaction in the background. */
-  readonly startRival: (mode: "optimistic" | "pessimistic") => Promise<void>;
+  readonly startContender: (mode: "optimistic" | "pessimistic") => Promise<void>;
 }
 
 /** A cluster action (`act`) and a fault on the request (`effect`), applied just before it is sent. */
@@ -45,7 +45,7 @@ interface FaultEvent {
   readonly effect?: FaultEffect | undefined;
 }
 
-const startRival = ({ startRival }: EventContext): Promise<void> => startRival("optimistic");
+const startContender = ({ startContender }: EventContext): Promise<void> => startContender("optimistic");
 
 export const EVENTS = {
   "nothing": {},
@@ -61,23 +61,23 @@ export const EVENTS = {
       return moveLeaders(fixture);
     },
   },
-  "rival": { act: startRival },
-  "locking-rival": { act: ({ startRival }) => startRival("pessimistic") },
+  "rival": { act: startContender },
+  "locking-rival": { act: ({ startContender }) => startContender("pessimistic") },
   "lost-reply": { effect: fault.dropResponse() },
   "lost-request": { effect: fault.dropRequest() },
   // The store applies the request but returns a region error.
   "stale-executed": { effect: fault.staleCommand({ isExecuted: true }) },
   "gone-executed": { effect: fault.regionNotFound({ isExecuted: true }) },
-  "stale-executed-rival": { act: startRival, effect: fault.staleCommand({ isExecuted: true }) },
+  "stale-executed-rival": { act: startContender, effect: fault.staleCommand({ isExecuted: true }) },
   "cut": { effect: fault.resetConnection() },
   "cut-executed": { effect: fault.resetConnection({ isExecuted: true }) },
   "twice": { effect: fault.duplicate() },
   // The request arrives after all timeouts and TTLs have expired.
   "late": { effect: fault.delay(45_000) },
   // The competing transaction resolves the locks before the request is retried or arrives.
-  "lost-reply-rival": { act: startRival, effect: fault.dropResponse() },
-  "lost-request-rival": { act: startRival, effect: fault.dropRequest() },
-  "late-rival": { act: startRival, effect: fault.delay(4_000) },
+  "lost-reply-rival": { act: startContender, effect: fault.dropResponse() },
+  "lost-request-rival": { act: startContender, effect: fault.dropRequest() },
+  "late-rival": { act: startContender, effect: fault.delay(4_000) },
   // The region changes before the retry.
   "lost-reply-split": {
     act: ({ fixture }) => runBeforeRetry(fixture, () => fixture.cluster.split("b")),
@@ -106,9 +106,9 @@ export const EVENTS = {
 export type EventName = keyof typeof EVENTS;
 
 /** The operation of the second client, which may crash too. */
-export type HelperKind = "reads" | "writes" | "locks";
+export type ResolverKind = "reads" | "writes" | "locks";
 
-export interface Point {
+export interface FaultPoint {
   readonly path: string;
   /** The client crashes after this many requests; `Infinity` means never. */
   readonly crashesAfter: number;
@@ -116,13 +116,13 @@ export interface Point {
   /** Zero-based index of the request that the event precedes. */
   readonly eventAt: number;
   /** A second client that resolves the locks, and crashes after `crashesAfter` requests. */
-  readonly helper?: { readonly kind: HelperKind; readonly crashesAfter: number } | undefined;
+  readonly resolver?: { readonly kind: ResolverKind; readonly crashesAfter: number } | undefined;
 }
 
-export interface PointResult {
+export interface FaultPointResult {
   /** Requests that the client attempted, including after the crash. */
   readonly requests: number;
-  readonly helperRequests: number;
+  readonly resolverRequests: number;
   /** The outcome reported to the client. */
   readonly outcome: Outcome;
   /** Whether the first reader saw the writes. */
@@ -140,14 +140,14 @@ class CrashableClient {
   crashesAfter = Infinity;
   isArmed = false;
   beforeRequest: (requestIndex: number, method: string) => Promise<void> = () => Promise.resolve();
-  readonly died: Promise<void>;
-  #die: () => void = () => {};
-  readonly #never = new Promise<never>(() => {});
+  readonly crashed: Promise<void>;
+  #crash: () => void = () => {};
+  readonly #neverSettles = new Promise<never>(() => {});
 
   private constructor(client: { readonly parts: ClientLayers; readonly txns: Transactions }) {
     this.parts = client.parts;
     this.txns = client.txns;
-    this.died = new Promise((resolve) => this.#die = resolve);
+    this.crashed = new Promise((resolve) => this.#crash = resolve);
   }
 
   static async open(fixture: TxnFixture): Promise<CrashableClient> {
@@ -168,38 +168,38 @@ class CrashableClient {
     const requestIndex = this.requests++;
     if (requestIndex <= this.crashesAfter) await this.beforeRequest(requestIndex, method);
     if (requestIndex >= this.crashesAfter) {
-      this.#die();
-      return await this.#never;
+      this.#crash();
+      return await this.#neverSettles;
     }
     const response = await send();
-    return this.requests > this.crashesAfter ? await this.#never : response;
+    return this.requests > this.crashesAfter ? await this.#neverSettles : response;
   }
 }
 
 /** Runs one fault point and verifies what each client observed. */
-export async function runPoint(point: Point): Promise<PointResult> {
+export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult> {
   const { keys, options } = pathOf(point);
   await using fixture = await startTxnFixture({ splitKeys: ["m"] });
   const { clock, cluster } = fixture;
   const reader = await fixture.open({ timeoutMs: 60_000 });
-  await clock.run(reader.txns.run((txn) => putAll(txn, keys, OLD)));
-  const rival = new Rival(
-    isRivalEvent(point.event) ? await fixture.open({ timeoutMs: 60_000 }) : reader,
+  await clock.run(reader.txns.run((txn) => putAll(txn, keys, OLD_VALUE)));
+  const rival = new ContendingTxn(
+    isContentionEvent(point.event) ? await fixture.open({ timeoutMs: 60_000 }) : reader,
     keys,
   );
   const writer = await CrashableClient.open(fixture);
-  const helper = point.helper === undefined ? undefined : await CrashableClient.open(fixture);
+  const resolver = point.resolver === undefined ? undefined : await CrashableClient.open(fixture);
 
   // Warms the connections and region cache, so that only the commit's requests are counted.
   const backgroundTasks: Promise<void>[] = [];
   const txn = await clock.run(
     writer.txns.begin({ ...options, onBackground: ({ done }) => void backgroundTasks.push(done) }),
   );
-  for (const key of keys) assert.equal(utf8Decode(await clock.run(txn.get(key)) ?? empty), OLD);
+  for (const key of keys) assert.equal(utf8Decode(await clock.run(txn.get(key)) ?? empty), OLD_VALUE);
   const faultEvent: FaultEvent = EVENTS[point.event];
   writer.beforeRequest = async (requestIndex, method) => {
     if (requestIndex !== point.eventAt) return;
-    await faultEvent.act?.({ fixture, startRival: (mode) => rival.start(fixture, mode) });
+    await faultEvent.act?.({ fixture, startContender: (mode) => rival.start(fixture, mode) });
     if (faultEvent.effect !== undefined && requestIndex < point.crashesAfter) {
       cluster.faults.add({ method, times: 1 }, faultEvent.effect);
     }
@@ -207,10 +207,10 @@ export async function runPoint(point: Point): Promise<PointResult> {
   writer.crashesAfter = point.crashesAfter;
   writer.isArmed = true;
   const [first = "", ...others] = keys;
-  txn.put(first, NEW);
+  txn.put(first, NEW_VALUE);
   // Starts the first flush of a pipelined transaction; the commit does the second.
   await clock.run(txn.ready());
-  putAll(txn, others, NEW);
+  putAll(txn, others, NEW_VALUE);
   const end: { state: Outcome; commitTs?: bigint | undefined; error?: unknown } = { state: "open" };
   const startedAt = clock.now();
   const commitPromise = txn.commit().then(({ commitTs }) => {
@@ -220,9 +220,9 @@ export async function runPoint(point: Point): Promise<PointResult> {
     end.state = error.kind === "undetermined" ? "undetermined" : "failed";
     end.error = error;
   });
-  await clock.run(Promise.race([commitPromise, writer.died]), COMMIT_MS);
+  await clock.run(Promise.race([commitPromise, writer.crashed]), COMMIT_TIMEOUT_MS);
   if (end.state !== "open") {
-    await clock.run(Promise.race([Promise.all(backgroundTasks), writer.died]), 60_000);
+    await clock.run(Promise.race([Promise.all(backgroundTasks), writer.crashed]), 60_000);
   }
   const hasCrashed = writer.requests > point.crashesAfter;
   const diagnostics: Record<string, unknown> = { point: JSON.stringify(point) };
@@ -239,8 +239,8 @@ export async function runPoint(point: Point): Promise<PointResult> {
       assert.ok(end.state === "committed" || isConflict, describe(`it fails for no reason: ${end.error}`));
     }
   }
-  if (helper !== undefined && point.helper !== undefined) {
-    await runHelper(fixture, { helper, keys, ...point.helper });
+  if (resolver !== undefined && point.resolver !== undefined) {
+    await runResolver(fixture, { resolver, keys, ...point.resolver });
   }
 
   // Sampled before a reader resolves any lock. Skipped if a competing transaction may still be running.
@@ -255,7 +255,7 @@ export async function runPoint(point: Point): Promise<PointResult> {
   diagnostics.commitMs = readAt - startedAt;
   const boundMs = maxBlockedMs(point);
   assert.ok(readMs <= boundMs, describe(`a reader waits for longer than ${boundMs} ms`));
-  const expectation = { keys, end, rival, mayBeHelper: point.helper !== undefined };
+  const expectation = { keys, end, rival, mayBeHelper: point.resolver !== undefined };
 
   // The outcome must not change when delayed requests arrive, or depend on the kind of read.
   await clock.advance(70_000);
@@ -275,7 +275,7 @@ export async function runPoint(point: Point): Promise<PointResult> {
   );
 
   // A definite outcome leaves no locks, not even pessimistic ones that readers ignore.
-  if (!hasCrashed && helper === undefined && end.state !== "undetermined" && point.event !== "late") {
+  if (!hasCrashed && resolver === undefined && end.state !== "undetermined" && point.event !== "late") {
     assert.deepEqual(locksBefore ?? await lockedKeys(fixture, reader.parts), [], describe("locks are left"));
   }
 
@@ -284,8 +284,8 @@ export async function runPoint(point: Point): Promise<PointResult> {
     writer.isArmed = false;
     const outcome = await clock.run(end.error.resolve({ timeoutMs: 60_000 }));
     diagnostics.outcome = outcome.state;
-    const isVisible = secondRead.values.includes(NEW);
-    if (!rival.hasCommitted && point.helper === undefined) {
+    const isVisible = secondRead.values.includes(NEW_VALUE);
+    if (!rival.hasCommitted && point.resolver === undefined) {
       assert.equal(
         outcome.state,
         isVisible ? "committed" : "rolled-back",
@@ -296,21 +296,21 @@ export async function runPoint(point: Point): Promise<PointResult> {
 
   // A new writer must succeed and leave no locks.
   const writeAt = clock.now();
-  await clock.run(reader.txns.run((next) => putAll(next, keys, OLD), { timeoutMs: 60_000 }), 120_000);
+  await clock.run(reader.txns.run((next) => putAll(next, keys, OLD_VALUE), { timeoutMs: 60_000 }), 120_000);
   assert.ok(clock.now() - writeAt <= boundMs, describe(`a writer waits for ${clock.now() - writeAt} ms`));
   await clock.advance(1_000);
   assert.deepEqual(await lockedKeys(fixture, reader.parts), [], describe("locks are left in the end"));
   assert.deepEqual(cluster.crashes, [], describe("a store crashed"));
   return {
     requests: writer.requests,
-    helperRequests: helper?.requests ?? 0,
+    resolverRequests: resolver?.requests ?? 0,
     outcome: end.state,
-    isCommitted: firstRead.values.includes(NEW),
+    isCommitted: firstRead.values.includes(NEW_VALUE),
   };
 }
 
 /** A competing transaction that writes some of the same keys. */
-class Rival {
+class ContendingTxn {
   readonly keys: readonly string[];
   readonly #client: { readonly txns: Transactions };
   done: Promise<void> = Promise.resolve();
@@ -342,7 +342,7 @@ class Rival {
     this.startTs = txn.startTs;
     try {
       if (mode === "pessimistic") await txn.lock(this.keys);
-      putAll(txn, this.keys, RIVAL);
+      putAll(txn, this.keys, CONTENDER_VALUE);
       this.commitTs = (await txn.commit()).commitTs;
       this.outcome = "committed";
     } catch (error) {
@@ -361,7 +361,7 @@ interface ReadResult {
 interface Expectation {
   readonly keys: readonly string[];
   readonly end: { readonly state: Outcome; readonly commitTs?: bigint | undefined };
-  readonly rival: Rival;
+  readonly rival: ContendingTxn;
   readonly mayBeHelper: boolean;
 }
 
@@ -381,15 +381,18 @@ function assertAtomic(
   const [value] = uncontestedValues;
   const [contestedValue] = contestedValues;
   if (end.state === "committed") {
-    assert.ok(value === NEW || (mayBeHelper && value === HELPER), describe("a commit is lost"));
+    assert.ok(value === NEW_VALUE || (mayBeHelper && value === RESOLVER_VALUE), describe("a commit is lost"));
   }
   if (end.state === "failed") {
-    assert.ok(value === OLD || (mayBeHelper && value === HELPER), describe("a failure was committed"));
+    assert.ok(
+      value === OLD_VALUE || (mayBeHelper && value === RESOLVER_VALUE),
+      describe("a failure was committed"),
+    );
   }
   const { startTs = 0n, commitTs = ts + 1n, mode } = rival;
   assert.equal(
     contestedValue,
-    commitTs <= ts ? RIVAL : value,
+    commitTs <= ts ? CONTENDER_VALUE : value,
     describe("the writes of a rival are lost, or seen too soon"),
   );
   // Overlapping writers cannot both commit unless the later one is pessimistic. A transaction whose startTs
@@ -400,49 +403,51 @@ function assertAtomic(
 }
 
 /** Runs the second client until it finishes or crashes. */
-async function runHelper(
+async function runResolver(
   { clock }: TxnFixture,
-  { helper, kind, keys, crashesAfter }: {
-    readonly helper: CrashableClient;
-    readonly kind: HelperKind;
+  { resolver, kind, keys, crashesAfter }: {
+    readonly resolver: CrashableClient;
+    readonly kind: ResolverKind;
     readonly keys: readonly string[];
     readonly crashesAfter: number;
   },
 ): Promise<void> {
-  helper.crashesAfter = crashesAfter;
-  helper.isArmed = true;
+  resolver.crashesAfter = crashesAfter;
+  resolver.isArmed = true;
   const work = (async () => {
     const mode = kind === "locks" ? "pessimistic" : "optimistic";
-    const txn = await helper.txns.begin({ mode, commit: "2pc", timeoutMs: 60_000 });
+    const txn = await resolver.txns.begin({ mode, commit: "2pc", timeoutMs: 60_000 });
     if (kind === "reads") await txn.batchGet(keys, { timeoutMs: 60_000 });
     else {
       if (kind === "locks") await txn.lock(keys, { timeoutMs: 60_000 });
-      putAll(txn, keys, HELPER);
+      putAll(txn, keys, RESOLVER_VALUE);
       await txn.commit({ timeoutMs: 60_000 });
     }
   })();
-  await clock.run(Promise.race([work.catch(() => {}), helper.died]), 120_000);
+  await clock.run(Promise.race([work.catch(() => {}), resolver.crashed]), 120_000);
   // The second client's background tasks may still reach the crash point.
-  await clock.run(Promise.race([helper.died, new Promise<void>((resolve) => clock.timer(100, resolve))]));
+  await clock.run(
+    Promise.race([resolver.crashed, new Promise<void>((resolve) => clock.timer(100, resolve))]),
+  );
 }
 
-function pathOf({ path }: Point): { readonly keys: readonly string[]; readonly options: BeginOptions } {
+function pathOf({ path }: FaultPoint): { readonly keys: readonly string[]; readonly options: BeginOptions } {
   const lookupResult = PATHS[path];
   if (lookupResult === undefined) throw new RangeError(`Cannot run "${path}": there is no such path`);
   return lookupResult;
 }
 
 /** Returns the maximum time that a client may be blocked: the lock TTL plus any time without a leader. */
-function maxBlockedMs({ path, helper, event }: Point): number {
-  const { mode, pipelined } = pathOf({ path } as Point).options;
+function maxBlockedMs({ path, resolver, event }: FaultPoint): number {
+  const { mode, pipelined } = pathOf({ path } as FaultPoint).options;
   // Pessimistic and pipelined transactions send heartbeats and have a longer TTL.
   const isPessimistic = mode === "pessimistic" || pipelined !== undefined ||
-    helper?.kind === "locks" || event === "locking-rival";
+    resolver?.kind === "locks" || event === "locking-rival";
   const leaderlessMs = event === "lost-reply-leaderless" ? LEADERLESS_MS : 0;
   return (isPessimistic ? 20_000 : 3_000) + leaderlessMs + SLACK_MS;
 }
 
-function isRivalEvent(event: EventName): boolean {
+function isContentionEvent(event: EventName): boolean {
   return event.endsWith("rival");
 }
 
@@ -500,6 +505,6 @@ const TRANSIENT_FAULTS: ReadonlySet<EventName> = new Set<EventName>([
 
 const empty = new Uint8Array(0);
 /** The commit timeout plus time for cleanup. */
-const COMMIT_MS = 30_000;
+const COMMIT_TIMEOUT_MS = 30_000;
 const SLACK_MS = 2_000;
 const LEADERLESS_MS = 25_000;

@@ -10,10 +10,10 @@ const numbers = { key: codec.utf8, value: codec.uint64 };
 
 async function incrementConcurrently(
   fixture: ClientFixture,
-  others: readonly ClientFixture["client"][],
+  otherClients: readonly ClientFixture["client"][],
 ): Promise<bigint> {
   const { clock, run } = fixture;
-  const clients = [fixture.client, ...others];
+  const clients = [fixture.client, ...otherClients];
   await run(
     Promise.all(
       Array.from(
@@ -73,8 +73,8 @@ test("[TXN-088] with localLatches, commits of one key queue locally instead of c
 
 test("[T-68] [TXN-088] with localLatches, stores still detect conflicts between clients", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
-  const others = [await fixture.open({ localLatches: 64 }), await fixture.open()];
-  assert.equal(await incrementConcurrently(fixture, others), 30n);
+  const otherClients = [await fixture.open({ localLatches: 64 }), await fixture.open()];
+  assert.equal(await incrementConcurrently(fixture, otherClients), 30n);
 });
 
 test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => {
@@ -82,7 +82,7 @@ test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => 
   const { client, cluster, run } = fixture;
   const latchHolder = await run(client.begin());
   latchHolder.put("a", "1");
-  using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
+  using _delayRule = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
   const first = assert.rejects(latchHolder.commit(), { kind: "write-conflict" });
   const startedAt = fixture.clock.now();
   // With a latch, this would wait for the commit in flight.
@@ -97,8 +97,8 @@ test("[TXN-088] an undetermined commit releases its latch", async () => {
   const { client, cluster, run } = fixture;
   const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
   const first = client.transaction((txn) => txn.put("k", "first"), { timeoutMs: 2_000 });
-  const failed = assert.rejects(first, { kind: "undetermined" });
-  await run(failed);
+  const rejection = assert.rejects(first, { kind: "undetermined" });
+  await run(rejection);
   dropReplyRule.remove();
   await run(client.transaction((txn) => txn.put("k", "second")));
   assert.equal(await fixture.valueOf("k"), "second");
@@ -108,7 +108,7 @@ test("[TXN-088] close() without a grace period fails a commit that waits for a l
   await using fixture = await startClientFixture();
   const { cluster, run } = fixture;
   const client = await fixture.open({ localLatches: 64 });
-  using _slow = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(2_000));
+  using _delayRule = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(2_000));
   const [firstTxn, secondTxn] = [await run(client.begin()), await run(client.begin())];
   firstTxn.put("k", "1");
   secondTxn.put("k", "2");

@@ -146,20 +146,20 @@ test("[TXN-092] async commit writes nothing if the TSO request for min_commit_ts
 test("[TXN-093] [TXN-085] [T-11] max_commit_ts is 2 s after the timestamp of the schema check", async () => {
   await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
-    const checked: Timestamp[] = [];
+    const checkedTimestamps: Timestamp[] = [];
     const txn = await fixture.beginWithWrites(["a", "b"], {
       commit,
-      checkSchema: (ts) => void checked.push(ts),
+      checkSchema: (ts) => void checkedTimestamps.push(ts),
     });
     await fixture.settle(3_000);
     await fixture.run(txn.commit());
     const [request] = fixture.bodies("Prewrite");
     assert.ok(request !== undefined);
     // The checked timestamp is startTs plus the elapsed local time.
-    const elapsedMs = (checked[0] ?? 0n) - txn.startTs >> 18n;
+    const elapsedMs = (checkedTimestamps[0] ?? 0n) - txn.startTs >> 18n;
     assert.ok(elapsedMs >= 3_000n && elapsedMs < 5_000n, String(elapsedMs));
-    assert.equal(request.maxCommitTs, (checked[0] ?? 0n) + (2_000n << 18n));
-    assert.equal(checked.length, 1);
+    assert.equal(request.maxCommitTs, (checkedTimestamps[0] ?? 0n) + (2_000n << 18n));
+    assert.equal(checkedTimestamps.length, 1);
     await fixture.settle();
   }
 });

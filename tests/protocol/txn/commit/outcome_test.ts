@@ -26,7 +26,7 @@ async function loseCommit(
   const txn = await fixture.clock.run(txns.begin(options));
   for (const key of KEYS) txn.put(key, `${key}!`);
   if (options.mode === "pessimistic") await fixture.clock.run(txn.lock(KEYS));
-  using _lost = fixture.cluster.faults.add(
+  using _dropRule = fixture.cluster.faults.add(
     { method },
     isExecuted ? fault.dropResponse() : fault.dropRequest(),
   );

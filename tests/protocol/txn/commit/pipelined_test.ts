@@ -29,7 +29,7 @@ interface Fixture extends TxnFixture {
   readonly parts: ClientLayers;
   readonly txns: Transactions;
   /** Reads all entries in a new transaction. */
-  all(): Promise<Record<string, string>>;
+  readAll(): Promise<Record<string, string>>;
   run<T>(work: Promise<T>): Promise<T>;
 }
 
@@ -42,7 +42,7 @@ async function startFixture(options: ClientOptions = {}, splitKeys = ["m"]): Pro
     parts,
     txns,
     run,
-    all: async () => await run(txns.run(scanAll, { timeoutMs: 60_000 })),
+    readAll: async () => await run(txns.run(scanAll, { timeoutMs: 60_000 })),
   };
 }
 
@@ -82,7 +82,7 @@ test("[TXN-130] [TXN-131] [TXN-134] flushed and buffered writes commit atomicall
     "2pc",
     undefined,
   ]]);
-  assert.deepEqual(await fixture.all(), { a: "1", b: "3", y: "4", z: "2" });
+  assert.deepEqual(await fixture.readAll(), { a: "1", b: "3", y: "4", z: "2" });
   await fixture.clock.advance(1_000);
   assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
   assert.equal(fixture.cluster.calls.get("KvPrewrite"), 0);
@@ -97,7 +97,7 @@ test("[TXN-131] a pipelined transaction that never flushes commits like a regula
   await fixture.run(txn.ready());
   assert.equal((await fixture.run(txn.commit())).path, "1pc");
   assert.equal(fixture.cluster.calls.get("KvFlush"), 0);
-  assert.deepEqual(await fixture.all(), { a: "1" });
+  assert.deepEqual(await fixture.readAll(), { a: "1" });
 });
 
 test("[TXN-131] [TXN-143] [T-59] reads merge the transaction's flushed puts and deletes with the snapshot", async () => {
@@ -123,14 +123,14 @@ test("[TXN-131] [TXN-143] [T-59] reads merge the transaction's flushed puts and 
   txn.put("a", "newer");
   assert.equal(await text("a"), "newer");
   assert.deepEqual(await fixture.run(scanAll(txn)), { a: "newer", c: "old", x: "old", y: "new" });
-  const limited = await fixture.run(txn.scan({ start: "a" }, { limit: 2, batchSize: 1 }).toArray());
-  assert.deepEqual(limited.map(({ key }) => utf8Decode(key)), ["a", "c"]);
+  const limitedEntries = await fixture.run(txn.scan({ start: "a" }, { limit: 2, batchSize: 1 }).toArray());
+  assert.deepEqual(limitedEntries.map(({ key }) => utf8Decode(key)), ["a", "c"]);
   const keys = await fixture.run(txn.scanKeys({}).toArray());
   assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "c", "x", "y"]);
   // Other transactions neither see the flushed writes nor wait for them.
-  assert.deepEqual(await fixture.all(), { a: "old", b: "old", c: "old", x: "old" });
+  assert.deepEqual(await fixture.readAll(), { a: "old", b: "old", c: "old", x: "old" });
   await fixture.run(txn.commit());
-  assert.deepEqual(await fixture.all(), { a: "newer", c: "old", x: "old", y: "new" });
+  assert.deepEqual(await fixture.readAll(), { a: "newer", c: "old", x: "old", y: "new" });
 });
 
 test("[TXN-131] [TXN-132] the last write of a key wins across flushes", async () => {
@@ -143,7 +143,7 @@ test("[TXN-131] [TXN-132] the last write of a key wins across flushes", async ()
   }
   txn.delete("z");
   await fixture.run(txn.commit());
-  assert.deepEqual(await fixture.all(), { a: "19" });
+  assert.deepEqual(await fixture.readAll(), { a: "19" });
 });
 
 test("[TXN-132] an insert fails on a committed or flushed key, and succeeds after a flushed delete", async () => {
@@ -171,7 +171,7 @@ test("[TXN-132] an insert fails on a committed or flushed key, and succeeds afte
   await writeAndFlush(fixture, txn, () => txn.delete("b"));
   await writeAndFlush(fixture, txn, () => txn.insert("b", "newest"));
   await fixture.run(txn.commit());
-  assert.deepEqual(await fixture.all(), { b: "newest" });
+  assert.deepEqual(await fixture.readAll(), { b: "newest" });
 });
 
 test("[TXN-132] a write conflict in a flush fails every later call and leaves no locks", async () => {
@@ -188,7 +188,7 @@ test("[TXN-132] a write conflict in a flush fails every later call and leaves no
   assert.equal(txn.state, "rolled-back");
   await fixture.clock.advance(1_000);
   assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
-  assert.deepEqual(await fixture.all(), { z: "other" });
+  assert.deepEqual(await fixture.readAll(), { z: "other" });
 });
 
 test("[TXN-132] transaction() retries after repeated write conflicts in flushes", async () => {
@@ -201,7 +201,7 @@ test("[TXN-132] transaction() retries after repeated write conflicts in flushes"
     await txn.ready();
   }, FLUSH_EVERY_WRITE));
   assert.equal(runs, 5);
-  assert.deepEqual(await fixture.all(), { a: "5", z: "5" });
+  assert.deepEqual(await fixture.readAll(), { a: "5", z: "5" });
 });
 
 test("[TXN-132] a flush waits for the lock of a live transaction", async () => {
@@ -215,7 +215,7 @@ test("[TXN-132] a flush waits for the lock of a live transaction", async () => {
   assert.equal(txn.state, "committing");
   await fixture.run(other.rollback());
   await fixture.run(commitPromise);
-  assert.deepEqual(await fixture.all(), { a: "1" });
+  assert.deepEqual(await fixture.readAll(), { a: "1" });
 });
 
 test("[TXN-132] in a deadlock with a pessimistic transaction, the pipelined one aborts", async () => {
@@ -225,14 +225,14 @@ test("[TXN-132] in a deadlock with a pessimistic transaction, the pipelined one 
   const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   await writeAndFlush(fixture, txn, () => txn.put("a", "mine"));
   txn.put("b", "mine");
-  const beganAt = fixture.clock.now();
+  const startedAt = fixture.clock.now();
   const commitPromise = rejectsKind(txn.commit({ timeoutMs: 120_000 }), "write-conflict");
   await fixture.run(other.lock(["a"], { timeoutMs: 60_000 }));
-  assert.ok(fixture.clock.now() - beganAt < 30_000);
+  assert.ok(fixture.clock.now() - startedAt < 30_000);
   await fixture.run(commitPromise);
   other.put("a", "other");
   await fixture.run(other.commit());
-  assert.deepEqual(await fixture.all(), { a: "other" });
+  assert.deepEqual(await fixture.readAll(), { a: "other" });
 });
 
 test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
@@ -244,9 +244,9 @@ test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
       txn.put(key, "1");
       await fixture.run(txn.ready());
     }
-    const beganAt = fixture.clock.now();
+    const startedAt = fixture.clock.now();
     await fixture.run(txn.commit());
-    return fixture.clock.now() - beganAt;
+    return fixture.clock.now() - startedAt;
   };
   assert.ok(await measureCommitMs(0.75) >= await measureCommitMs(0) + 300);
 });
@@ -263,7 +263,7 @@ test("[TXN-134] [T-63] a lost Commit request or response is undetermined, and re
     assert.equal(txn.state, "undetermined");
     fixture.cluster.faults.clear();
     const { state } = await fixture.run(error.resolve({ timeoutMs: 60_000 }));
-    assert.deepEqual(await fixture.all(), state === "committed" ? { a: "1", z: "1" } : {});
+    assert.deepEqual(await fixture.readAll(), state === "committed" ? { a: "1", z: "1" } : {});
   }
 });
 
@@ -272,11 +272,11 @@ test("[TXN-134] a pipelined transaction commits after a reader has pushed its mi
   const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
   await fixture.clock.advance(25_000);
-  const before = await fixture.all();
+  const before = await fixture.readAll();
   const { commitTs } = await fixture.run(txn.commit());
   assert.deepEqual(before, {});
   assert.ok(commitTs !== undefined);
-  assert.deepEqual(await fixture.all(), { a: "1" });
+  assert.deepEqual(await fixture.readAll(), { a: "1" });
 });
 
 test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls back all flushed locks", async () => {
@@ -294,7 +294,7 @@ test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls bac
     assert.deepEqual([errors, txn.state], [[error], "rolled-back"]);
     await fixture.clock.advance(1_000);
     assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
-    assert.deepEqual(await fixture.all(), {});
+    assert.deepEqual(await fixture.readAll(), {});
   }
 });
 
@@ -307,7 +307,7 @@ test("[TXN-135] [T-62] rollback removes all locks, even if there is only one key
     await fixture.run(txn.rollback());
     await fixture.clock.advance(1_000);
     assert.deepEqual(await lockedKeys(fixture, fixture.parts), [], `${keys}`);
-    assert.deepEqual(await fixture.all(), {});
+    assert.deepEqual(await fixture.readAll(), {});
   }
 });
 
@@ -331,9 +331,9 @@ test("[TXN-123] [TXN-136] heartbeats keep a long pipelined transaction alive and
   await fixture.clock.advance(4_000_000);
   assert.ok(fixture.cluster.calls.get("KvTxnHeartBeat") > 100);
   assert.ok(fixture.cluster.calls.get("BroadcastTxnStatus") >= 3 * 100);
-  assert.deepEqual(await fixture.all(), {});
+  assert.deepEqual(await fixture.readAll(), {});
   await fixture.run(txn.commit());
-  assert.deepEqual(await fixture.all(), { a: "1" });
+  assert.deepEqual(await fixture.readAll(), { a: "1" });
 });
 
 test("[T-61] a transaction that was rolled back by another client stops flushing", async () => {
@@ -347,7 +347,7 @@ test("[T-61] a transaction that was rolled back by another client stops flushing
   assert.throws(() => txn.put("b", "1"), hasKind("txn-aborted"));
   await rejectsKind(fixture.run(txn.commit()), "txn-aborted");
   assert.equal(fixture.cluster.calls.get("KvFlush"), flushes);
-  assert.deepEqual(await fixture.all(), {});
+  assert.deepEqual(await fixture.readAll(), {});
 });
 
 async function forceRollback({ parts, clock }: Fixture, txn: Transaction): Promise<string> {
@@ -379,7 +379,7 @@ test("a callback that throws, is aborted or times out leaves no locks or data", 
     await assert.rejects(fixture.run(txnPromise), /enough|60000 ms/);
     await fixture.clock.advance(1_000);
     assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
-    assert.deepEqual(await fixture.all(), {});
+    assert.deepEqual(await fixture.readAll(), {});
   }
 });
 
@@ -399,7 +399,7 @@ test("[TXN-130] a garbage-collected pipelined transaction is rolled back, but on
   const observe = (event: ClientEvent): void =>
     void (event.type === "warning" && warnings.push(event.message));
   const client = await connect(cluster, { dataMode: "txn", observe });
-  const owners = async (): Promise<bigint[]> => {
+  const lockOwners = async (): Promise<bigint[]> => {
     const results = await Array.fromAsync(client.locks.scan({}));
     return results.map(({ lockVersion }) => lockVersion);
   };
@@ -411,12 +411,12 @@ test("[TXN-130] a garbage-collected pipelined transaction is rolled back, but on
   };
   const retainedView = (await flush("a")).sub("b");
   const leakedStartTs = await (async () => (await flush("c")).startTs)();
-  assert.deepEqual(await owners(), [retainedView.startTs, leakedStartTs]);
+  assert.deepEqual(await lockOwners(), [retainedView.startTs, leakedStartTs]);
   await until(async () => {
     fullGc();
-    return (await owners()).length < 2;
+    return (await lockOwners()).length < 2;
   }, "the forgotten transaction is undone");
-  assert.deepEqual(await owners(), [retainedView.startTs]);
+  assert.deepEqual(await lockOwners(), [retainedView.startTs]);
   assert.ok(warnings.some((message) => message.includes(String(leakedStartTs))), warnings.join());
   retainedView.put("", "2");
   await retainedView.commit();
@@ -437,7 +437,7 @@ test("concurrent update() calls on one key lose no update across flushes", async
   await fixture.run(Promise.all(Array.from({ length: 8 }, add)));
   await fixture.run(add());
   await fixture.run(txn.commit());
-  assert.deepEqual(await fixture.all(), { n: "9" });
+  assert.deepEqual(await fixture.readAll(), { n: "9" });
 });
 
 test("update() sees a write that was flushed while its callback ran", async () => {
@@ -520,7 +520,7 @@ test("[TXN-131] random reads and writes match an in-memory model across flushes"
       }
     }
     await fixture.run(txn.commit());
-    assert.deepEqual(await fixture.all(), Object.fromEntries(sorted()), `seed ${seed}`);
+    assert.deepEqual(await fixture.readAll(), Object.fromEntries(sorted()), `seed ${seed}`);
   }
 });
 
@@ -536,7 +536,7 @@ test("[TXN-086] an assertion still applies if its key is written after the next 
 
 test("[TXN-130] unsupported options and methods are rejected with an explanation", async () => {
   await using fixture = await startFixture();
-  const unsupported: readonly [BeginOptions, RegExp][] = [
+  const unsupportedOptions: readonly [BeginOptions, RegExp][] = [
     [{ pipelined: true, mode: "pessimistic" }, /"pipelined" together with "mode/],
     [{ pipelined: true, startTs: 1n as never }, /"startTs"/],
     [{ pipelined: true, filter: () => true }, /"filter"/],
@@ -546,7 +546,7 @@ test("[TXN-130] unsupported options and methods are rejected with an explanation
     [{ pipelined: { flushBytes: 0 } }, /flushBytes/],
     [{ pipelined: { writeThrottleRatio: 1 } }, /never write/],
   ];
-  for (const [options, message] of unsupported) {
+  for (const [options, message] of unsupportedOptions) {
     await assert.rejects(fixture.run(fixture.txns.begin(options)), message);
   }
   await assert.rejects(
@@ -569,7 +569,7 @@ test("[TXN-130] unsupported options and methods are rejected with an explanation
   txn.put("a", "1");
   await assert.rejects(fixture.run(txn.scan({}, { reverse: true }).toArray()), /only be scanned forwards/);
   await fixture.run(txn.commit());
-  assert.deepEqual(await fixture.all(), { a: "1" });
+  assert.deepEqual(await fixture.readAll(), { a: "1" });
 });
 
 test("[TXN-131] rollbackTo() undoes buffered writes and fails after a flush", async () => {
@@ -583,7 +583,7 @@ test("[TXN-131] rollbackTo() undoes buffered writes and fails after a flush", as
   await writeAndFlush(fixture, txn, () => txn.put("c", "1"));
   assert.throws(() => txn.rollbackTo(savepoint), /flushed its writes/);
   await fixture.run(txn.commit());
-  assert.deepEqual(await fixture.all(), { a: "1", c: "1" });
+  assert.deepEqual(await fixture.readAll(), { a: "1", c: "1" });
 });
 
 test("a collection maintains its indexes in a pipelined transaction", async () => {
@@ -646,5 +646,5 @@ test("writes that outpace flushes are rejected with a hint to await ready()", as
     txn.put(`${id}`, "2");
   }
   await fixture.run(txn.commit());
-  assert.equal(Object.values(await fixture.all()).filter((value) => value === "2").length, 60);
+  assert.equal(Object.values(await fixture.readAll()).filter((value) => value === "2").length, 60);
 });

@@ -59,8 +59,8 @@ test("[TXN-076] a prewrite fails with a write conflict on the lock of a younger 
 test("[TXN-076] a prewrite waits for an older lock until it expires, then resolves it", async () => {
   await using fixture = await CommitFixture.start();
   await fixture.beginWithWrites(["a"]);
-  const older = await fixture.base.ts();
-  await fixture.base.prewrite(["a", "b"], { startTs: older, ttlMs: 2_000n });
+  const olderTs = await fixture.base.ts();
+  await fixture.base.prewrite(["a", "b"], { startTs: olderTs, ttlMs: 2_000n });
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   const before = fixture.clock.now();
   await fixture.run(txn.commit());
@@ -75,20 +75,20 @@ test("[TXN-076] a prewrite waits for an older lock until it expires, then resolv
     request.resolvingPessimisticLock,
   ]);
   assert.ok(checks.length > 1);
-  for (const request of checks) assert.deepEqual(request, ["a", older, txn.startTs, false]);
+  for (const request of checks) assert.deepEqual(request, ["a", olderTs, txn.startTs, false]);
   assert.deepEqual(await fixture.read("a"), ["a"]);
 });
 
 test('[TXN-087] with onLock "conflict", an older lock is an immediate write conflict', async () => {
   await using fixture = await CommitFixture.start();
-  const older = await fixture.base.ts();
-  await fixture.base.prewrite(["a"], { startTs: older, ttlMs: 1n });
+  const olderTs = await fixture.base.ts();
+  await fixture.base.prewrite(["a"], { startTs: olderTs, ttlMs: 1n });
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await fixture.begin({ commit: "2pc", onLock: "conflict", mode });
     txn.insert("a", "1", { lazy: true });
     fixture.clearSent();
     const error = await failureOf(fixture.run(txn.commit())) as WriteConflictError;
-    assert.deepEqual([error.kind, error.conflictTs, error.reason], ["write-conflict", older, "optimistic"]);
+    assert.deepEqual([error.kind, error.conflictTs, error.reason], ["write-conflict", olderTs, "optimistic"]);
     assert.deepEqual(fixture.bodies("CheckTxnStatus"), []);
   }
 });
@@ -104,13 +104,13 @@ test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that 
   }
   // The commit waits until both holders have released their locks.
   const txn = await fixture.beginWithWrites(["s"], { commit: "2pc" });
-  const committing = txn.commit();
+  const committingTxn = txn.commit();
   await fixture.settle(500);
   assert.equal(txn.state, "committing");
   const checks = new Set(fixture.bodies("CheckTxnStatus").map(({ primaryKey }) => textOf([primaryKey])[0]));
   assert.deepEqual(checks, new Set(["p", "q"]));
   for (const holder of holders) await fixture.run(holder.rollback());
-  await fixture.run(committing);
+  await fixture.run(committingTxn);
   assert.deepEqual(await fixture.read("s"), ["s"]);
 });
 
@@ -189,10 +189,10 @@ test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets 
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "2pc" });
   fixture.fault("KvPrewrite", fault.dropResponse());
   fixture.fault({ method: "KvPrewrite", skip: 1, times: 1 }, fault.delay(1));
-  const committing = txn.commit();
+  const committingTxn = txn.commit();
   await fixture.settle(500);
   await fixture.cluster.split("e");
-  await fixture.run(committing);
+  await fixture.run(committingTxn);
   assert.deepEqual(
     fixture.bodies("Prewrite").map(({ mutations, context }) => [keysOf(mutations), context?.isRetryRequest]),
     [["af", false], ["af", true], ["a", true], ["f", true]],
@@ -343,8 +343,8 @@ test("[TXN-037] a filter that throws fails the commit, and one that drops every 
   });
   assert.equal(await failureOf(fixture.run(failingTxn.commit())), reason);
   assert.equal(failingTxn.state, "rolled-back");
-  const empty = await fixture.beginWithWrites(["a"], { filter: () => false });
-  assert.deepEqual(await fixture.run(empty.commit()), { commitTs: undefined, path: "none" });
+  const emptyTxn = await fixture.beginWithWrites(["a"], { filter: () => false });
+  assert.deepEqual(await fixture.run(emptyTxn.commit()), { commitTs: undefined, path: "none" });
   assert.deepEqual(fixture.order(), []);
 });
 
@@ -352,14 +352,14 @@ test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop 
   for (const [method, key] of [["KvPrewrite", "x"], ["KvCommit", "a"]] as const) {
     await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 30_000 } });
     const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
-    const beganAt = fixture.clock.now();
+    const startedAt = fixture.clock.now();
     fixture.fault({ method, key, times: 1 }, fault.delay(15_000));
     await fixture.run(txn.commit());
     await fixture.settle(60_000);
     const heartbeats = fixture.sent("TxnHeartBeat");
     // Each heartbeat extends the TTL by only 3 s, which bounds the wait after a client crash.
     assert.deepEqual(
-      heartbeats.map(({ at }) => at - beganAt),
+      heartbeats.map(({ at }) => at - startedAt),
       Array.from({ length: 9 }, (_, n) => 1_500 * (n + 1)),
     );
     for (const { at, body: { primaryLock, startVersion, adviseLockTtl } } of heartbeats) {
@@ -377,16 +377,19 @@ test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadloc
     await fixture.run(pessimisticTxn.getForUpdate("x"));
     pessimisticTxn.put("x", "locked");
     // Prewrites "a" and waits for "x", whose holder then requests "a".
-    const committing = await fixture.beginWithWrites(["a", "x"], { commit });
+    const committingTxn = await fixture.beginWithWrites(["a", "x"], { commit });
     const before = fixture.clock.now();
-    const failed = failureOf(committing.commit());
+    const commitError = failureOf(committingTxn.commit());
     await fixture.settle(100);
     const locked = pessimisticTxn.getForUpdate("a").then(async () => {
       pessimisticTxn.put("a", "locked");
       await pessimisticTxn.commit();
       return fixture.clock.now();
     });
-    const [doneAt, { kind }] = await fixture.run(Promise.all([locked, failed])) as [number, { kind: string }];
+    const [doneAt, { kind }] = await fixture.run(Promise.all([locked, commitError])) as [
+      number,
+      { kind: string },
+    ];
     assert.ok(doneAt - before < 4_000, `it took ${doneAt - before} ms`);
     assert.equal(kind, "write-conflict");
     assert.deepEqual(await fixture.read("a", "x"), ["locked", "locked"]);
@@ -395,16 +398,16 @@ test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadloc
 
 test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the older fails and the younger commits", async () => {
   await using fixture = await CommitFixture.start();
-  const older = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
-  const younger = await fixture.begin({ commit: "2pc" });
-  for (const key of ["a", "x"]) younger.put(key, "younger");
+  const olderTs = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  const youngerTxn = await fixture.begin({ commit: "2pc" });
+  for (const key of ["a", "x"]) youngerTxn.put(key, "younger");
   // Each transaction locks one key and encounters the other's lock on the second key.
   const [first, second] = ["a", "x"].map((key) => fixture.cluster.regionOf(key).id);
   fixture.fault({ method: "KvPrewrite", regionId: second, times: 1 }, fault.delay(1_000));
   fixture.fault({ method: "KvPrewrite", regionId: first, skip: 1, times: 1 }, fault.delay(1_000));
   const before = fixture.clock.now();
-  const committing = [failureOf(older.commit()), younger.commit().then(() => "committed")];
-  const outcomes = await fixture.run(Promise.all(committing)) as [{ kind: string }, string];
+  const committingTxn = [failureOf(olderTs.commit()), youngerTxn.commit().then(() => "committed")];
+  const outcomes = await fixture.run(Promise.all(committingTxn)) as [{ kind: string }, string];
   assert.deepEqual([outcomes[0].kind, outcomes[1]], ["write-conflict", "committed"]);
   assert.ok(fixture.clock.now() - before < 10_000);
   assert.deepEqual(await fixture.read("a", "x"), ["younger", "younger"]);

@@ -258,8 +258,8 @@ test("[TXN-038] a full disk rejects commits regardless of onFullDisk", async () 
   for (const { id } of fixture.cluster.stores()) fixture.cluster.fillDisk(id);
   const rejected = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   await assert.rejects(fixture.run(rejected.commit()), { kind: "server-busy" });
-  const allowed = await fixture.beginWithWrites(["b"], { commit: "2pc", onFullDisk: "write-full" });
-  await assert.rejects(fixture.run(allowed.commit()), { kind: "server-busy" });
+  const allowedTxn = await fixture.beginWithWrites(["b"], { commit: "2pc", onFullDisk: "write-full" });
+  await assert.rejects(fixture.run(allowedTxn.commit()), { kind: "server-busy" });
   assert.deepEqual(await fixture.read("a", "b"), [undefined, undefined]);
 });
 

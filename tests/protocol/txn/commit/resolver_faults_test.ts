@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sharding } from "../../../helpers/shard.ts";
-import { type HelperKind, runPoint } from "./fault_points.ts";
+import { type ResolverKind, runFaultPoint } from "./fault_points.ts";
 
 const LOCK_LEAVING_PATHS = [
   "optimistic 2PC",
@@ -13,7 +13,7 @@ const LOCK_LEAVING_PATHS = [
   "pessimistic 2PC",
   "pessimistic async commit",
 ];
-const KINDS: readonly HelperKind[] = ["reads", "writes", "locks"];
+const KINDS: readonly ResolverKind[] = ["reads", "writes", "locks"];
 
 /** The number of crash points tested at the start and at the end of the second client's requests. */
 const EDGE_POINTS = 10;
@@ -28,20 +28,24 @@ for (const path of LOCK_LEAVING_PATHS) {
     sweeps++;
     test(`[T-21] [T-28] [T-29] ${path} is atomic even if a second client crashes while resolving its locks (second client ${kind})`, async () => {
       const basePoint = { path, event: "nothing", eventAt: 0 } as const;
-      const { requests } = await runPoint({ ...basePoint, crashesAfter: Infinity });
+      const { requests } = await runFaultPoint({ ...basePoint, crashesAfter: Infinity });
       for (let crashesAfter = 0; crashesAfter < requests; crashesAfter++) {
-        const { helperRequests } = await runPoint({
+        const { resolverRequests } = await runFaultPoint({
           ...basePoint,
           crashesAfter,
-          helper: { kind, crashesAfter: Infinity },
+          resolver: { kind, crashesAfter: Infinity },
         });
         pointCount++;
-        for (let helperCrashesAfter = 0; helperCrashesAfter < helperRequests; helperCrashesAfter++) {
+        for (let resolverCrashesAfter = 0; resolverCrashesAfter < resolverRequests; resolverCrashesAfter++) {
           // The requests in between are identical retries until the lock expires.
-          if (helperCrashesAfter >= EDGE_POINTS && helperCrashesAfter < helperRequests - EDGE_POINTS) {
+          if (resolverCrashesAfter >= EDGE_POINTS && resolverCrashesAfter < resolverRequests - EDGE_POINTS) {
             continue;
           }
-          await runPoint({ ...basePoint, crashesAfter, helper: { kind, crashesAfter: helperCrashesAfter } });
+          await runFaultPoint({
+            ...basePoint,
+            crashesAfter,
+            resolver: { kind, crashesAfter: resolverCrashesAfter },
+          });
           pointCount++;
         }
       }

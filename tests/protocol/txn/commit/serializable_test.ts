@@ -134,37 +134,37 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
 
 test("if two serializable commits wait for each other's locks, the younger one succeeds", () =>
   withFixture({}, async ({ client }) => {
-    const [older, younger] = [await client.begin(), await client.begin()];
-    await Promise.all([older.get("a"), younger.get("q")]);
-    older.put("q", "1");
-    younger.put("a", "1");
-    const [error] = await Promise.all([expectValidationConflict(older.commit()), younger.commit()]);
-    assert.equal(error.conflictTs, younger.startTs);
+    const [olderTxn, youngerTxn] = [await client.begin(), await client.begin()];
+    await Promise.all([olderTxn.get("a"), youngerTxn.get("q")]);
+    olderTxn.put("q", "1");
+    youngerTxn.put("a", "1");
+    const [error] = await Promise.all([expectValidationConflict(olderTxn.commit()), youngerTxn.commit()]);
+    assert.equal(error.conflictTs, youngerTxn.startTs);
   }));
 
 test("read validation does not wait for a younger transaction whose primary is blocked by the validating transaction", () =>
   withFixture({}, async ({ cluster, client, other, clock }) => {
-    const [older, younger] = [await client.begin(), await other.begin({ commit: "2pc" })];
-    await older.get("q");
-    older.put("a", "older");
-    for (const key of ["a", "q"]) younger.put(key, "younger");
+    const [olderTxn, youngerTxn] = [await client.begin(), await other.begin({ commit: "2pc" })];
+    await olderTxn.get("q");
+    olderTxn.put("a", "older");
+    for (const key of ["a", "q"]) youngerTxn.put(key, "younger");
     cluster.faults.add({ method: "KvBatchGet", times: 1 }, fault.delay(50));
-    const conflictPromise = expectValidationConflict(older.commit());
+    const conflictPromise = expectValidationConflict(olderTxn.commit());
     await sleep(clock, 10);
-    await younger.commit();
-    assert.equal((await conflictPromise).conflictTs, younger.startTs);
+    await youngerTxn.commit();
+    assert.equal((await conflictPromise).conflictTs, youngerTxn.startTs);
   }));
 
 test("validation stops waiting for the lock of a stalled older commit", () =>
   withFixture({}, async ({ cluster, client, clock }) => {
-    const [older, younger] = [await client.begin(), await client.begin()];
-    await Promise.all([older.get("i"), younger.get("q")]);
-    older.put("q", "1");
-    younger.put("a", "1");
+    const [olderTxn, youngerTxn] = [await client.begin(), await client.begin()];
+    await Promise.all([olderTxn.get("i"), youngerTxn.get("q")]);
+    olderTxn.put("q", "1");
+    youngerTxn.put("a", "1");
     cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(2_500));
-    const commitPromise = older.commit();
+    const commitPromise = olderTxn.commit();
     await sleep(clock, 50);
-    assert.equal((await expectValidationConflict(younger.commit())).conflictTs, older.startTs);
+    assert.equal((await expectValidationConflict(youngerTxn.commit())).conflictTs, olderTxn.startTs);
     await commitPromise;
   }));
 

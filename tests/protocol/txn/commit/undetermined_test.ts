@@ -37,12 +37,12 @@ function matchRegionPrewrites(
 }
 
 /** Asserts that the key's first version was committed at `around`, and returns that timestamp. */
-async function assertCommitTs(fixture: CommitFixture, key: string, around: Timestamp): Promise<bigint> {
+async function assertCommitTs(fixture: CommitFixture, key: string, commitTs: Timestamp): Promise<bigint> {
   const valueAt = async (ts: bigint): Promise<Uint8Array | undefined> =>
     await fixture.run((await fixture.base.snapshot({ ts: ts as Timestamp })).get(key));
-  const [valueAtCommitTs, before] = [await valueAt(around), await valueAt(around - 1n)];
+  const [valueAtCommitTs, before] = [await valueAt(commitTs), await valueAt(commitTs - 1n)];
   assert.ok(valueAtCommitTs !== undefined && before === undefined, "no version begins at this timestamp");
-  return around;
+  return commitTs;
 }
 
 for (

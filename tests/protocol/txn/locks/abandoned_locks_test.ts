@@ -135,11 +135,11 @@ for (const [scenario, abandon] of Object.entries(ABANDON_SCENARIOS)) {
         await clock.run(holder?.rollback() ?? Promise.resolve());
         await clock.advance(delayMs > 5_000 ? delayMs : 50);
         const label = `${isHeld ? "held" : "free"}, ${delayMs} ms late`;
-        const beganAt = clock.now();
+        const startedAt = clock.now();
         await clock.run(other.txns.run(async (txn) => {
           txn.put("a", text(await txn.getForUpdate("a")) + "1");
         }, OPTIONS));
-        assert.ok(clock.now() - beganAt < 500, `${label}: it took ${clock.now() - beganAt} ms`);
+        assert.ok(clock.now() - startedAt < 500, `${label}: it took ${clock.now() - startedAt} ms`);
         assert.equal(await valueOf(fixture, other, "a"), "01", label);
         await clock.advance(1_000);
         assert.deepEqual(await locksIn(fixture, other), [], label);
@@ -183,11 +183,11 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
     cluster.faults.add({ method: "KvPrewrite" }, fault.dropRequest());
     const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
     cluster.faults.clear();
-    const beganAt = clock.now();
+    const startedAt = clock.now();
     await clock.run(other.txns.run(async (otherTxn) => {
       otherTxn.put("a", text(await otherTxn.getForUpdate("a")) + "1");
     }, OPTIONS));
-    assert.ok(clock.now() - beganAt < 500, `it took ${clock.now() - beganAt} ms`);
+    assert.ok(clock.now() - startedAt < 500, `it took ${clock.now() - startedAt} ms`);
     assert.equal(await valueOf(fixture, other, "a"), "01");
     if (error instanceof UndeterminedError) {
       assert.deepEqual(await clock.run(error.resolve()), { state: "rolled-back" });
@@ -234,8 +234,8 @@ test("a long-delayed abandoned request does not block the next lock call on the 
   const txn = await begin(fixture, client);
   cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(9_000));
   await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   await clock.run(txn.lock(["a"]));
-  assert.ok(clock.now() - beganAt < 1_500, `it took ${clock.now() - beganAt} ms`);
+  assert.ok(clock.now() - startedAt < 1_500, `it took ${clock.now() - startedAt} ms`);
   await clock.run(txn.rollback());
 });

@@ -19,7 +19,7 @@ interface Load {
 /** Increments one key, and returns the errors' kinds and the commit rate relative to one caller. */
 async function run(
   { clients, callers, calls, callbackMs, timeoutMs }: Load,
-): Promise<{ failures: string[]; ofSerial: number }> {
+): Promise<{ failures: string[]; serialRateRatio: number }> {
   await using fixture = await startClientFixture();
   const { clock, cluster, sleep } = fixture;
   const openClients: Client[] = [];
@@ -39,20 +39,23 @@ async function run(
       }
     }),
   ));
-  return { failures, ofSerial: (calls - failures.length) * (callbackMs + 4) / (clock.now() - startedAt) };
+  return {
+    failures,
+    serialRateRatio: (calls - failures.length) * (callbackMs + 4) / (clock.now() - startedAt),
+  };
 }
 
 for (const clients of [1, 2]) {
   test(`hot-key transactions with callbacks over 1 s all commit at about the serial throughput (clients: ${clients})`, async () => {
-    const { failures, ofSerial } = await run({ clients, callers: 8, calls: 24, callbackMs: 1_200 });
+    const { failures, serialRateRatio } = await run({ clients, callers: 8, calls: 24, callbackMs: 1_200 });
     assert.deepEqual(failures, []);
-    assert.ok(ofSerial > 0.8, `${ofSerial} of the serial rate`);
+    assert.ok(serialRateRatio > 0.8, `${serialRateRatio} of the serial rate`);
   });
 
   test(`hot-key transactions keep committing when the queueing delay exceeds their timeout (clients: ${clients})`, async () => {
     const load = { clients, callers: 60, calls: 300, callbackMs: 50, timeoutMs: 1_000 };
-    const { failures, ofSerial } = await run(load);
-    assert.ok(ofSerial > 0.7, `${ofSerial} of the serial rate`);
+    const { failures, serialRateRatio } = await run(load);
+    assert.ok(serialRateRatio > 0.7, `${serialRateRatio} of the serial rate`);
     assert.ok(failures.includes("timeout"));
     assert.ok(failures.filter((kind) => kind !== "timeout").length <= 3, failures.join());
   });

@@ -56,12 +56,12 @@ for (
     const serialRate = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 12 }));
     for (const [clients, minRatio] of [[1, 0.9], [4, 0.6]] as const) {
       const result = await runVirtual(next, { ...LOAD, clients });
-      const figures = `${clients} clients: ${rateOf(result) / serialRate} of serial, p99 ${p99Of(result)} ms`;
+      const summary = `${clients} clients: ${rateOf(result) / serialRate} of serial, p99 ${p99Of(result)} ms`;
       assert.equal(result.failures, 0);
       assert.ok(result.attempts <= 2.5 * LOAD.calls, `${result.attempts} attempts`);
       assert.ok(
         rateOf(result) >= minRatio * serialRate && p99Of(result) <= 3_000 * LOAD.callers / serialRate,
-        figures,
+        summary,
       );
     }
   });
@@ -135,7 +135,9 @@ test("an attempt that pre-locks hot keys detects a lost update on a key that it 
     await runPreLocked(fixture, async (txn) => {
       const view = txn.sub("", CODECS);
       const before = await view.get("other") ?? 0n;
-      if (++runs === 1) await fixture.client.transaction((rival) => rival.sub("", CODECS).put("other", 10n));
+      if (++runs === 1) {
+        await fixture.client.transaction((otherTxn) => otherTxn.sub("", CODECS).put("other", 10n));
+      }
       await view.lock(["other"]);
       view.put("other", before + 1n);
     });
@@ -146,15 +148,15 @@ test("an attempt that pre-locks hot keys detects a lost update on a key that it 
 for (const conflict of ["written", "locked"] as const) {
   test(`an attempt that pre-locks hot keys is retried if another key that it writes was ${conflict} concurrently`, () =>
     withHotKey(async (fixture) => {
-      const rival = await fixture.client.begin({ mode: "pessimistic" });
+      const otherTxn = await fixture.client.begin({ mode: "pessimistic" });
       let runs = 0;
       await runPreLocked(fixture, async (txn) => {
         if (++runs > 1) return;
         txn.put("derived", "mine");
-        await rival.lock(["derived"]);
-        rival.put("derived", "theirs");
-        if (conflict === "written") await rival.commit();
-        else void fixture.sleep(100).then(() => rival.commit());
+        await otherTxn.lock(["derived"]);
+        otherTxn.put("derived", "theirs");
+        if (conflict === "written") await otherTxn.commit();
+        else void fixture.sleep(100).then(() => otherTxn.commit());
       });
       await fixture.sleep(200);
       assert.equal(
@@ -262,7 +264,7 @@ test("the next queued attempt reads through the previous transaction's locks, an
 
 test("a pessimistic retry does not pre-lock its read set if that would exceed maxKeys", async () => {
   await using fixture = await startClientFixture();
-  const rival = await fixture.open();
+  const otherTxn = await fixture.open();
   let runs = 0;
   await fixture.run(fixture.client.transaction(async (txn) => {
     await txn.batchGet([..."abcdef"]);
@@ -270,7 +272,7 @@ test("a pessimistic retry does not pre-lock its read set if that would exceed ma
     // The second conflict is on a key that the retry has not locked, so the third attempt would lock them
     // all.
     const key = ["a", "total"][runs++];
-    if (key !== undefined) await rival.transaction((other) => other.put(key, "changed"));
+    if (key !== undefined) await otherTxn.transaction((other) => other.put(key, "changed"));
   }, { isolation: "serializable", maxKeys: 2, pessimisticAfter: 1 }));
   assert.equal(await fixture.valueOf("total"), "1");
 });
@@ -317,9 +319,9 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
 test("a reader does not wait for the TTL of a rolled-back lock whose primary has no rollback record", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, clock, run } = fixture;
-  const [loser, next] = [await run(client.begin()), await run(client.begin())];
+  const [conflictingTxn, next] = [await run(client.begin()), await run(client.begin())];
   await run(client.transaction((txn) => txn.put("a", "winner")));
-  for (const [txn, key] of [[loser, "z"], [next, "y"]] as const) {
+  for (const [txn, key] of [[conflictingTxn, "z"], [next, "y"]] as const) {
     for (const writeKey of ["a", key]) txn.put(writeKey, "lost");
   }
   // The reader hits the lock on "z", and reaches the primary after the second rollback has collapsed the
@@ -327,7 +329,7 @@ test("a reader does not wait for the TTL of a rolled-back lock whose primary has
   cluster.faults.add({ method: "KvBatchRollback" }, fault.delay(10));
   cluster.faults.add({ method: "KvCheckTxnStatus", times: 1 }, fault.delay(100));
   const startedAt = clock.now();
-  const rejections = rejectsKind(loser.commit(), "write-conflict")
+  const rejections = rejectsKind(conflictingTxn.commit(), "write-conflict")
     .then(() => fixture.sleep(10)).then(() => rejectsKind(next.commit(), "write-conflict"));
   await run(Promise.all([rejections, fixture.sleep(5).then(async () => (await client.snapshot()).get("z"))]));
   assert.ok(cluster.calls.get("KvCheckTxnStatus") > 1, "the primary had no record");

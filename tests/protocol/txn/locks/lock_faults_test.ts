@@ -65,8 +65,8 @@ const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: Tr
   "a batch of keys": {
     run: async (txn, interfere) => {
       await interfere();
-      const all = await txn.batchGetForUpdate(KEYS);
-      for (const key of KEYS) txn.put(key, increment(all.get(key)));
+      const lockedValues = await txn.batchGetForUpdate(KEYS);
+      for (const key of KEYS) txn.put(key, increment(lockedValues.get(key)));
     },
   },
   "in a retried statement": {
@@ -90,7 +90,7 @@ const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: Tr
   },
 };
 
-interface Point {
+interface FaultPoint {
   readonly path: (typeof PATHS)[string];
   readonly event: EventName;
   /** Zero-based index of the request that the event precedes. */
@@ -100,7 +100,7 @@ interface Point {
 }
 
 /** Runs one fault point and returns the number of requests sent. */
-async function runPoint({ path, event, eventAt, crashesAfter }: Point): Promise<number> {
+async function runFaultPoint({ path, event, eventAt, crashesAfter }: FaultPoint): Promise<number> {
   await using fixture = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = fixture;
   const other = await fixture.open({ timeoutMs: 60_000 });
@@ -143,7 +143,7 @@ async function runPoint({ path, event, eventAt, crashesAfter }: Point): Promise<
   const before = [hasInterfered ? "10" : "0", "0", "0", "0"];
   if (crashesAfter === Infinity) assert.equal(outcome, "committed", label);
   if (outcome === "committed") assert.deepEqual(values, after, label);
-  else assert.ok([after, before].some((all) => all.join() === values.join()), label);
+  else assert.ok([after, before].some((lockedValues) => lockedValues.join() === values.join()), label);
   // A new transaction must get the locks within their TTL.
   await clock.run(
     other.txns.run((txn) => txn.lock(KEYS), { mode: "pessimistic", timeoutMs: 60_000 }),
@@ -176,15 +176,15 @@ let pointCount = 0;
 for (const [name, path] of Object.entries(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
     test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] pessimistic locking is atomic with a fault at each request (${name}, ${event})`, async () => {
-      const all = await runPoint({ path, event, eventAt: 0, crashesAfter: Infinity });
-      assert.ok(all > 0);
-      for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : all); eventAt++) {
-        const requests = await runPoint({ path, event, eventAt, crashesAfter: Infinity });
+      const lockedValues = await runFaultPoint({ path, event, eventAt: 0, crashesAfter: Infinity });
+      assert.ok(lockedValues > 0);
+      for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : lockedValues); eventAt++) {
+        const requests = await runFaultPoint({ path, event, eventAt, crashesAfter: Infinity });
         pointCount++;
         // Without an event, the client crashes after every request; with an event, after every fourth.
         const step = event === "nothing" ? 1 : 4;
         for (let crashesAfter = eventAt % step; crashesAfter < requests; crashesAfter += step) {
-          await runPoint({ path, event, eventAt, crashesAfter });
+          await runFaultPoint({ path, event, eventAt, crashesAfter });
           pointCount++;
         }
       }

@@ -13,8 +13,8 @@ import type { ResolveOptions, ResolveResult } from "../../../../src/txn/locks/lo
 import { bytes, text } from "../../../helpers/fake_store.ts";
 import {
   COMMITTED,
+  EMPTY_RESPONSE,
   LOCK_TS,
-  NOTHING,
   READ_TS,
   type ScriptedFixture,
   scriptedFixture,
@@ -24,7 +24,7 @@ import {
 /** A startTs whose 3 s locks have expired. */
 const OLD_TS = timestampOf(START_MS - 10_000n, 1n);
 /** The current TSO time. */
-const NOW = timestampOf(START_MS, 1_000n);
+const NOW_TS = timestampOf(START_MS, 1_000n);
 
 type LockInit = MessageInitShape<typeof LockInfoSchema>;
 
@@ -40,10 +40,10 @@ function lockOf(init: LockInit = {}): LockInfo {
 }
 
 const PESSIMISTIC = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS + 5n };
-const OLD = { lockVersion: OLD_TS };
-const TXN_NOT_FOUND = { ...NOTHING, error: create(KeyErrorSchema, { txnNotFound: {} }) };
-const PRIMARY_MISMATCH = { ...NOTHING, error: create(KeyErrorSchema, { primaryMismatch: {} }) };
-const NO_LOCK = { ...NOTHING, lockTtl: 0n, commitVersion: 0n };
+const OLD_LOCK = { lockVersion: OLD_TS };
+const TXN_NOT_FOUND = { ...EMPTY_RESPONSE, error: create(KeyErrorSchema, { txnNotFound: {} }) };
+const PRIMARY_MISMATCH = { ...EMPTY_RESPONSE, error: create(KeyErrorSchema, { primaryMismatch: {} }) };
+const NO_LOCK = { ...EMPTY_RESPONSE, lockTtl: 0n, commitVersion: 0n };
 const ROLLED_BACK = { ...NO_LOCK, action: Action.TTLExpireRollback };
 const NOT_EXIST_ROLLBACK = { ...NO_LOCK, action: Action.LockNotExistRollback };
 const PESSIMISTIC_ROLLBACK = { ...NO_LOCK, action: Action.TTLExpirePessimisticRollback };
@@ -51,7 +51,7 @@ const LOCK_NOT_EXIST_DO_NOTHING = { ...NO_LOCK, action: Action.LockNotExistDoNot
 
 function aliveStatus(ttlMs: bigint, init?: LockInit, action: Action = Action.NoAction): unknown {
   const lockInfo = lockOf({ key: bytes("p"), lockTtl: ttlMs, ...init });
-  return { ...NOTHING, lockTtl: ttlMs, commitVersion: 0n, action, lockInfo };
+  return { ...EMPTY_RESPONSE, lockTtl: ttlMs, commitVersion: 0n, action, lockInfo };
 }
 
 function asyncPrimary(lockVersion: bigint): unknown {
@@ -75,7 +75,7 @@ function asyncCommitLock(key: string, lockVersion: bigint, init: LockInit = {}):
 }
 
 interface Row {
-  readonly what: string;
+  readonly description: string;
   /** Parity tags in addition to the common ones. */
   readonly ids?: string;
   readonly lock: LockInfo;
@@ -92,23 +92,23 @@ interface Row {
 
 const ROWS: readonly Row[] = [
   {
-    what: "primary missing, lock expired: retries with rollback_if_not_exist",
+    description: "primary missing, lock expired: retries with rollback_if_not_exist",
     ids: "[TXN-162] [T-24]",
-    lock: lockOf(OLD),
+    lock: lockOf(OLD_LOCK),
     responses: [TXN_NOT_FOUND, NOT_EXIST_ROLLBACK],
     requests: ["status p now", "status p now, roll back", "resolve s as rolled back"],
     result: { ignored: [OLD_TS] },
   },
   {
-    what: "primary missing, pessimistic lock expired: sends PessimisticRollback for that key only",
+    description: "primary missing, pessimistic lock expired: sends PessimisticRollback for that key only",
     ids: "[TXN-162] [T-24] [TXN-167] [T-26]",
-    lock: lockOf({ ...OLD, ...PESSIMISTIC }),
+    lock: lockOf({ ...OLD_LOCK, ...PESSIMISTIC }),
     responses: [TXN_NOT_FOUND, LOCK_NOT_EXIST_DO_NOTHING],
     requests: ["status p now, pessimistic", "status p now, roll back, pessimistic", "release s at +5"],
     result: {},
   },
   {
-    what: "primary missing, pessimistic lock alive: waits for the lock's TTL",
+    description: "primary missing, pessimistic lock alive: waits for the lock's TTL",
     ids: "[TXN-162] [T-24] [TXN-167]",
     lock: lockOf(PESSIMISTIC),
     responses: [TXN_NOT_FOUND],
@@ -116,7 +116,7 @@ const ROWS: readonly Row[] = [
     result: { waitMs: 3_001 },
   },
   {
-    what: "primary missing, prewrite lock alive: retries with backoff until the primary appears",
+    description: "primary missing, prewrite lock alive: retries with backoff until the primary appears",
     ids: "[TXN-162] [T-24]",
     lock: lockOf(),
     responses: [TXN_NOT_FOUND, TXN_NOT_FOUND, COMMITTED],
@@ -124,7 +124,7 @@ const ROWS: readonly Row[] = [
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "PrimaryMismatch, pessimistic lock: sends PessimisticRollback for that key only",
+    description: "PrimaryMismatch, pessimistic lock: sends PessimisticRollback for that key only",
     ids: "[TXN-167] [T-26] [T-25]",
     lock: lockOf(PESSIMISTIC),
     responses: [PRIMARY_MISMATCH],
@@ -132,7 +132,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "PrimaryMismatch, prewrite lock: protocol error",
+    description: "PrimaryMismatch, prewrite lock: protocol error",
     ids: "[T-25]",
     lock: lockOf(),
     responses: [PRIMARY_MISMATCH],
@@ -140,7 +140,7 @@ const ROWS: readonly Row[] = [
     result: "protocol",
   },
   {
-    what: "primary alive: waits for the primary's TTL, not the secondary's",
+    description: "primary alive: waits for the primary's TTL, not the secondary's",
     ids: "[T-77]",
     lock: lockOf({ lockTtl: 1n }),
     responses: [aliveStatus(5_000n)],
@@ -148,7 +148,7 @@ const ROWS: readonly Row[] = [
     result: { waitMs: 5_001 },
   },
   {
-    what: "min_commit_ts pushed: a reader ignores the lock",
+    description: "min_commit_ts pushed: a reader ignores the lock",
     ids: "[TXN-149]",
     lock: lockOf(),
     responses: [aliveStatus(5_000n, {}, Action.MinCommitTSPushed)],
@@ -156,7 +156,7 @@ const ROWS: readonly Row[] = [
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "min_commit_ts pushed: a writer still waits",
+    description: "min_commit_ts pushed: a writer still waits",
     lock: lockOf(),
     responses: [aliveStatus(5_000n, {}, Action.MinCommitTSPushed)],
     options: { mode: "write" },
@@ -164,7 +164,7 @@ const ROWS: readonly Row[] = [
     result: { waitMs: 5_001 },
   },
   {
-    what: "async commit, not expired: waits for the TTL",
+    description: "async commit, not expired: waits for the TTL",
     ids: "[TXN-165]",
     lock: lockOf(),
     responses: [asyncPrimary(LOCK_TS)],
@@ -172,12 +172,12 @@ const ROWS: readonly Row[] = [
     result: { waitMs: 3_001 },
   },
   {
-    what: "async commit expired, all keys locked: commits at the largest min_commit_ts",
+    description: "async commit expired, all keys locked: commits at the largest min_commit_ts",
     ids: "[TXN-165]",
-    lock: lockOf(OLD),
+    lock: lockOf(OLD_LOCK),
     responses: [asyncPrimary(OLD_TS)],
     secondaries: {
-      ...NOTHING,
+      ...EMPTY_RESPONSE,
       locks: [asyncCommitLock("s", OLD_TS), asyncCommitLock("t", OLD_TS)],
       commitTs: 0n,
     },
@@ -185,30 +185,30 @@ const ROWS: readonly Row[] = [
     result: { readThrough: [OLD_TS] },
   },
   {
-    what: "async commit expired, a lock missing: rolls back",
+    description: "async commit expired, a lock missing: rolls back",
     ids: "[TXN-165]",
-    lock: lockOf(OLD),
+    lock: lockOf(OLD_LOCK),
     responses: [asyncPrimary(OLD_TS)],
-    secondaries: { ...NOTHING, locks: [asyncCommitLock("s", OLD_TS)], commitTs: 0n },
+    secondaries: { ...EMPTY_RESPONSE, locks: [asyncCommitLock("s", OLD_TS)], commitTs: 0n },
     requests: ["status p now", "check s t", "resolve p s t as rolled back"],
     result: { ignored: [OLD_TS] },
   },
   {
-    what: "async commit expired, a key committed: commits at that key's commitTs",
+    description: "async commit expired, a key committed: commits at that key's commitTs",
     ids: "[TXN-165]",
-    lock: lockOf(OLD),
+    lock: lockOf(OLD_LOCK),
     responses: [asyncPrimary(OLD_TS)],
-    secondaries: { ...NOTHING, locks: [asyncCommitLock("s", OLD_TS)], commitTs: OLD_TS + 12n },
+    secondaries: { ...EMPTY_RESPONSE, locks: [asyncCommitLock("s", OLD_TS)], commitTs: OLD_TS + 12n },
     requests: ["status p now", "check s t", "resolve p s t as committed at +12"],
     result: { readThrough: [OLD_TS] },
   },
   {
-    what: "async commit expired, a secondary fell back to 2PC: retries with force_sync_commit",
+    description: "async commit expired, a secondary fell back to 2PC: retries with force_sync_commit",
     ids: "[TXN-165] [T-28]",
-    lock: lockOf(OLD),
+    lock: lockOf(OLD_LOCK),
     responses: [asyncPrimary(OLD_TS), ROLLED_BACK],
     secondaries: {
-      ...NOTHING,
+      ...EMPTY_RESPONSE,
       locks: [
         asyncCommitLock("s", OLD_TS, { useAsyncCommit: false, minCommitTs: 0n }),
         asyncCommitLock("t", OLD_TS),
@@ -219,16 +219,16 @@ const ROWS: readonly Row[] = [
     result: { ignored: [OLD_TS] },
   },
   {
-    what: "async commit expired, commitTs below a min_commit_ts: protocol error",
+    description: "async commit expired, commitTs below a min_commit_ts: protocol error",
     ids: "[TXN-165]",
-    lock: lockOf(OLD),
+    lock: lockOf(OLD_LOCK),
     responses: [asyncPrimary(OLD_TS)],
-    secondaries: { ...NOTHING, locks: [asyncCommitLock("s", OLD_TS)], commitTs: OLD_TS + 8n },
+    secondaries: { ...EMPTY_RESPONSE, locks: [asyncCommitLock("s", OLD_TS)], commitTs: OLD_TS + 8n },
     requests: ["status p now", "check s t"],
     result: "protocol",
   },
   {
-    what: "committed before the read: reads through the lock",
+    description: "committed before the read: reads through the lock",
     ids: "[TXN-149]",
     lock: lockOf(),
     responses: [COMMITTED],
@@ -236,7 +236,7 @@ const ROWS: readonly Row[] = [
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed after the read: ignores the lock",
+    description: "committed after the read: ignores the lock",
     ids: "[TXN-149]",
     lock: lockOf(),
     responses: [{ ...COMMITTED, commitVersion: READ_TS + 1n }],
@@ -244,7 +244,7 @@ const ROWS: readonly Row[] = [
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "committed, large transaction: resolves the whole region",
+    description: "committed, large transaction: resolves the whole region",
     ids: "[T-76]",
     lock: lockOf({ txnSize: 512n }),
     responses: [COMMITTED],
@@ -252,7 +252,7 @@ const ROWS: readonly Row[] = [
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed, large transaction, point read: resolves only that key",
+    description: "committed, large transaction, point read: resolves only that key",
     ids: "[T-76]",
     lock: lockOf({ txnSize: MAX_TS }),
     responses: [COMMITTED],
@@ -261,14 +261,14 @@ const ROWS: readonly Row[] = [
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed, lock on the primary: sends no ResolveLock",
+    description: "committed, lock on the primary: sends no ResolveLock",
     lock: lockOf({ key: bytes("p") }),
     responses: [COMMITTED],
     requests: ["status p now"],
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed, large transaction, lock on the primary: resolves the whole region",
+    description: "committed, large transaction, lock on the primary: resolves the whole region",
     ids: "[T-76]",
     lock: lockOf({ key: bytes("p"), txnSize: 600n }),
     responses: [COMMITTED],
@@ -276,14 +276,14 @@ const ROWS: readonly Row[] = [
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "rolled back: resolves and ignores the lock",
+    description: "rolled back: resolves and ignores the lock",
     lock: lockOf(),
     responses: [ROLLED_BACK],
     requests: ["status p now", "resolve s as rolled back"],
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "TTLExpirePessimisticRollback, prewrite lock: protocol error",
+    description: "TTLExpirePessimisticRollback, prewrite lock: protocol error",
     ids: "[T-26]",
     lock: lockOf(),
     responses: [PESSIMISTIC_ROLLBACK],
@@ -291,7 +291,8 @@ const ROWS: readonly Row[] = [
     result: "protocol",
   },
   {
-    what: "TTLExpirePessimisticRollback, pessimistic lock: sends PessimisticRollback for that key only",
+    description:
+      "TTLExpirePessimisticRollback, pessimistic lock: sends PessimisticRollback for that key only",
     ids: "[TXN-167] [T-26]",
     lock: lockOf(PESSIMISTIC),
     responses: [PESSIMISTIC_ROLLBACK],
@@ -299,7 +300,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "committed, pessimistic lock: sends PessimisticRollback instead of committing the lock",
+    description: "committed, pessimistic lock: sends PessimisticRollback instead of committing the lock",
     ids: "[TXN-167]",
     lock: lockOf(PESSIMISTIC),
     responses: [COMMITTED],
@@ -308,7 +309,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what:
+    description:
       "rolled back, pessimistic lock without for_update_ts: sends PessimisticRollback with the maximum timestamp",
     ids: "[TXN-167] [T-27]",
     lock: lockOf({ ...PESSIMISTIC, lockForUpdateTs: 0n }),
@@ -317,7 +318,8 @@ const ROWS: readonly Row[] = [
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "rolled back, pessimistic lock, releasesRegion: sends PessimisticRollback for the whole region",
+    description:
+      "rolled back, pessimistic lock, releasesRegion: sends PessimisticRollback for the whole region",
     ids: "[TXN-167]",
     lock: lockOf(PESSIMISTIC),
     responses: [ROLLED_BACK],
@@ -326,7 +328,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "expired pessimistic lock on the primary: sends no PessimisticRollback",
+    description: "expired pessimistic lock on the primary: sends no PessimisticRollback",
     ids: "[TXN-167] [T-26]",
     lock: lockOf({ ...PESSIMISTIC, key: bytes("p") }),
     responses: [PESSIMISTIC_ROLLBACK],
@@ -334,7 +336,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "shared pessimistic lock: sends PessimisticRollback as for an exclusive lock",
+    description: "shared pessimistic lock: sends PessimisticRollback as for an exclusive lock",
     ids: "[TXN-167]",
     lock: lockOf({ ...PESSIMISTIC, lockType: Op.SharedPessimisticLock }),
     responses: [PESSIMISTIC_ROLLBACK],
@@ -342,7 +344,7 @@ const ROWS: readonly Row[] = [
     result: {},
   },
   {
-    what: "TTL of 0: sends CheckTxnStatus with the maximum current_ts, as GC does",
+    description: "TTL of 0: sends CheckTxnStatus with the maximum current_ts, as GC does",
     ids: "[TXN-162] [T-23]",
     lock: lockOf({ lockTtl: 0n }),
     responses: [TXN_NOT_FOUND, NOT_EXIST_ROLLBACK],
@@ -364,8 +366,8 @@ function requestsOf({ regions }: ScriptedFixture, startTs: bigint): string[] {
       }
       case "KVPessimisticRollback": {
         const { keys, forUpdateTs = 0n } = body as BodyOf<"KVPessimisticRollback">;
-        const until = forUpdateTs === MAX_TS ? "max" : `+${forUpdateTs - LOCK_TS}`;
-        return `release ${keysText(keys)} at ${until}`;
+        const forUpdateTsText = forUpdateTs === MAX_TS ? "max" : `+${forUpdateTs - LOCK_TS}`;
+        return `release ${keysText(keys)} at ${forUpdateTsText}`;
       }
       case "KvCheckSecondaryLocks":
         return `check ${keysText((body as BodyOf<"KvCheckSecondaryLocks">).keys)}`;
@@ -381,7 +383,7 @@ function statusRequestText(body: BodyOf<"KvCheckTxnStatus">, startTs: bigint): s
   assert.deepEqual([body.lockTs, body.callerStartTs], [startTs, READ_TS]);
   const { currentTs = 0n } = body;
   // `current_ts` is the TSO time or the maximum, never the local time.
-  assert.ok(currentTs >= NOW && (currentTs === MAX_TS || currentTs < timestampOf(START_MS + 1_000n, 0n)));
+  assert.ok(currentTs >= NOW_TS && (currentTs === MAX_TS || currentTs < timestampOf(START_MS + 1_000n, 0n)));
   const flags = [
     body.rollbackIfNotExist === true ? ", roll back" : "",
     body.forceSyncCommit === true ? ", force sync" : "",
@@ -402,7 +404,7 @@ function outcomeText(commitTs: bigint, startTs: bigint): string {
 }
 
 for (const row of ROWS) {
-  const name = ["[C3] [TXN-160] [TXN-163]", row.ids, row.what].filter((part) => part !== undefined);
+  const name = ["[C3] [TXN-160] [TXN-163]", row.ids, row.description].filter((part) => part !== undefined);
   test(name.join(" "), async () => {
     const responses = [...row.responses];
     const fixture = scriptedFixture(({ method }) => {
@@ -412,9 +414,9 @@ for (const row of ROWS) {
         case "KvCheckSecondaryLocks":
           return row.secondaries;
         case "KVPessimisticRollback":
-          return { ...NOTHING, errors: [] };
+          return { ...EMPTY_RESPONSE, errors: [] };
         default:
-          return NOTHING;
+          return EMPTY_RESPONSE;
       }
     });
     const options: ResolveOptions = { callerTs: READ_TS, mode: "read", ...row.options };

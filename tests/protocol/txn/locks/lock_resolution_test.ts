@@ -22,11 +22,11 @@ import { operationOn } from "../../../helpers/fake_regions.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
 import {
   COMMITTED,
-  FOUND,
+  EMPTY_RESPONSE,
+  GET_RESPONSE,
   keysOf,
   LOCK_TS,
   locked,
-  NOTHING,
   READ_TS,
   scriptedFixture,
   START_MS,
@@ -51,15 +51,19 @@ function lockOf(key: string, init: MessageInitShape<typeof LockInfoSchema> = {})
 test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source but not its resource group", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    if (method === "KvGet" && round === 1) return { ...FOUND, error: locked("k") };
-    return method === "KvGet" ? FOUND : NOTHING;
+    if (method === "KvGet" && round === 1) return { ...GET_RESPONSE, error: locked("k") };
+    return method === "KvGet" ? GET_RESPONSE : EMPTY_RESPONSE;
   });
-  const one = await snapshot({ requestSource: "report", resourceGroup: "analysts", priority: "low" });
-  await clock.run(one.get("k"));
+  const taggedSnapshot = await snapshot({
+    requestSource: "report",
+    resourceGroup: "analysts",
+    priority: "low",
+  });
+  await clock.run(taggedSnapshot.get("k"));
   await clock.advance(0);
-  const [check] = regions.optionsOfAll("KvCheckTxnStatus");
+  const [check] = regions.optionsSentTo("KvCheckTxnStatus");
   assert.deepEqual([check?.context?.requestSource, check?.context?.resourceGroup], ["report", "analysts"]);
-  const [resolve] = regions.optionsOfAll("KvResolveLock");
+  const [resolve] = regions.optionsSentTo("KvResolveLock");
   assert.deepEqual(resolve?.context, { requestSource: "report" });
 });
 
@@ -67,7 +71,7 @@ test("[TXN-164] [T-69] lock cleanup continues past a reader's deadline, but stop
   for (const options of [READ, WRITE]) {
     const fixture = scriptedFixture(({ method, operation }) => {
       if (method === "KvCheckTxnStatus") return COMMITTED;
-      return operation.deadline.sleep(1_000, "resolve the lock").then(() => NOTHING);
+      return operation.deadline.sleep(1_000, "resolve the lock").then(() => EMPTY_RESPONSE);
     });
     const resolvePromise = fixture.locks.resolve([lockOf("s")], options, fixture.operation(500));
     if (options.mode === "read") {
@@ -86,7 +90,9 @@ test("[TXN-163] a writer retries a slow region-wide ResolveLock until its deadli
   const fixture = scriptedFixture(({ method, operation }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     requests++;
-    return operation.deadline.sleep(requests < 3 ? 60_000 : 1_000, "resolve the locks").then(() => NOTHING);
+    return operation.deadline.sleep(requests < 3 ? 60_000 : 1_000, "resolve the locks").then(() =>
+      EMPTY_RESPONSE
+    );
   });
   const largeTxnLock = lockOf("s", { txnSize: 100_000n });
   await fixture.clock.run(fixture.locks.resolve([largeTxnLock], WRITE, fixture.operation(120_000)));
@@ -105,7 +111,7 @@ test("[TXN-164] concurrent readers of one lock share one ResolveLock", async () 
   const fixture = scriptedFixture(async ({ method }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     await held;
-    return NOTHING;
+    return EMPTY_RESPONSE;
   });
   const resolve = (key: string): Promise<unknown> =>
     fixture.clock.run(fixture.locks.resolve([lockOf(key)], READ, fixture.operation()));
@@ -163,9 +169,9 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
     if (method === "KvCheckTxnStatus") {
       const secondaries = ["a", "b", "n", "x"].map(bytes);
       const lockInfo = lockOf("p", { lockVersion: OLD_TS, useAsyncCommit: true, secondaries });
-      return { ...NOTHING, lockTtl: 3_000n, commitVersion: 0n, action: Action.NoAction, lockInfo };
+      return { ...EMPTY_RESPONSE, lockTtl: 3_000n, commitVersion: 0n, action: Action.NoAction, lockInfo };
     }
-    if (method !== "KvCheckSecondaryLocks") return NOTHING;
+    if (method !== "KvCheckSecondaryLocks") return EMPTY_RESPONSE;
     if (!isMoved && region.start.length === 0) {
       isMoved = true;
       fixture.regions.splitAt(["b", "m"]);
@@ -179,7 +185,7 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
         minCommitTs: OLD_TS + (key === "n" ? 9n : 2n),
       })
     );
-    return { ...NOTHING, locks, commitTs: 0n };
+    return { ...EMPTY_RESPONSE, locks, commitTs: 0n };
   });
   fixture.regions.splitAt(["m"]);
   const lock = lockOf("a", { lockVersion: OLD_TS, useAsyncCommit: true });
@@ -189,8 +195,10 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
   for (const open of gate) open();
   assert.deepEqual((await fixture.clock.run(resolvePromise)).readThrough, [OLD_TS]);
   await fixture.clock.advance(0);
-  const checked = fixture.regions.sent.filter(({ method }) => method === "KvCheckSecondaryLocks").map(keysOf);
-  assert.deepEqual(checked.map((keys) => keys.join("")).sort(), ["a", "ab", "b", "nx"]);
+  const secondaryChecks = fixture.regions.sent.filter(({ method }) => method === "KvCheckSecondaryLocks").map(
+    keysOf,
+  );
+  assert.deepEqual(secondaryChecks.map((keys) => keys.join("")).sort(), ["a", "ab", "b", "nx"]);
   const resolved = fixture.regions.sent.filter(({ method }) => method === "KvResolveLock");
   assert.deepEqual(resolved.flatMap(keysOf).sort(), ["a", "b", "n", "p", "x"]);
   const commits = resolved.map(({ body }) => (body as BodyOf<"KvResolveLock">).commitVersion);
@@ -199,7 +207,7 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
 
 test("[T-30] [TXN-161] two different final statuses for one transaction are a protocol error", async () => {
   const fixture = scriptedFixture(({ method }, round) =>
-    method === "KvCheckTxnStatus" ? { ...COMMITTED, commitVersion: LOCK_TS + BigInt(round) } : NOTHING
+    method === "KvCheckTxnStatus" ? { ...COMMITTED, commitVersion: LOCK_TS + BigInt(round) } : EMPTY_RESPONSE
   );
   const checkTwice = (): Promise<unknown> =>
     fixture.clock.run(Promise.all([
@@ -213,7 +221,7 @@ test("[T-30] [TXN-161] two different final statuses for one transaction are a pr
 
 test("[T-30] [TXN-161] a status that is not final is not cached", async () => {
   const fixture = scriptedFixture(() => ({
-    ...NOTHING,
+    ...EMPTY_RESPONSE,
     lockTtl: 9_000n,
     commitVersion: 0n,
     action: Action.NoAction,
@@ -227,11 +235,11 @@ test("[T-30] [TXN-161] a status that is not final is not cached", async () => {
 test("[TXN-168] [T-23] forceResolve() checks each status with the maximum current_ts and rollback_if_not_exist", async () => {
   const commitTs = OLD_TS + 4n;
   const fixture = scriptedFixture(({ method, body }) => {
-    if (method !== "KvCheckTxnStatus") return { ...NOTHING, errors: [] };
+    if (method !== "KvCheckTxnStatus") return { ...EMPTY_RESPONSE, errors: [] };
     const { lockTs } = body as BodyOf<"KvCheckTxnStatus">;
     return lockTs === OLD_TS
       ? { ...COMMITTED, commitVersion: commitTs }
-      : { ...NOTHING, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpireRollback };
+      : { ...EMPTY_RESPONSE, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpireRollback };
   });
   const region = await fixture.regions.locate(bytes("a"));
   const pessimistic = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS, lockVersion: LOCK_TS + 1n };
@@ -278,23 +286,29 @@ test("[TXN-168] [TXN-165] forceResolve() recovers an async commit, and sets forc
     secondaries: [bytes("s")],
     minCommitTs: LOCK_TS + 3n,
   });
-  const alive = { ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction, lockInfo };
-  const forced: unknown[] = [];
+  const aliveStatus = {
+    ...EMPTY_RESPONSE,
+    lockTtl: 60_000n,
+    commitVersion: 0n,
+    action: Action.NoAction,
+    lockInfo,
+  };
+  const forceSyncCommitFlags: unknown[] = [];
   for (const useAsyncCommit of [true, false]) {
     const fixture = scriptedFixture(({ method, body }) => {
       if (method === "KvCheckSecondaryLocks") {
         return {
-          ...NOTHING,
+          ...EMPTY_RESPONSE,
           locks: [lockOf("s", { useAsyncCommit, minCommitTs: LOCK_TS + 5n })],
           commitTs: 0n,
         };
       }
-      if (method !== "KvCheckTxnStatus") return NOTHING;
+      if (method !== "KvCheckTxnStatus") return EMPTY_RESPONSE;
       const isForced = (body as BodyOf<"KvCheckTxnStatus">).forceSyncCommit === true;
-      if (isForced) forced.push(useAsyncCommit);
+      if (isForced) forceSyncCommitFlags.push(useAsyncCommit);
       return isForced
-        ? { ...NOTHING, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpireRollback }
-        : alive;
+        ? { ...EMPTY_RESPONSE, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpireRollback }
+        : aliveStatus;
     });
     const region = await fixture.regions.locate(bytes("s"));
     const lock = lockOf("s", { useAsyncCommit });
@@ -302,7 +316,7 @@ test("[TXN-168] [TXN-165] forceResolve() recovers an async commit, and sets forc
     const { txnInfos } = fixture.regions.sent.at(-1)?.body as BodyOf<"KvResolveLock">;
     assert.deepEqual(txnInfos?.map(({ status }) => status), [useAsyncCommit ? LOCK_TS + 5n : 0n]);
   }
-  assert.deepEqual(forced, [false]);
+  assert.deepEqual(forceSyncCommitFlags, [false]);
 });
 
 test("[TXN-168] forceResolve() returns false on a region error and fails if a transaction stays alive", async () => {
@@ -317,15 +331,15 @@ test("[TXN-168] forceResolve() returns false on a region error and fails if a tr
     ),
     false,
   );
-  const alive = scriptedFixture(() => ({
-    ...NOTHING,
+  const aliveStatus = scriptedFixture(() => ({
+    ...EMPTY_RESPONSE,
     lockTtl: 9n,
     commitVersion: 0n,
     action: Action.NoAction,
   }));
   await assert.rejects(
-    alive.clock.run(
-      alive.locks.forceResolve([lockOf("s")], region, { operation: alive.operation() }),
+    aliveStatus.clock.run(
+      aliveStatus.locks.forceResolve([lockOf("s")], region, { operation: aliveStatus.operation() }),
     ),
     hasKind("protocol"),
   );
@@ -345,15 +359,15 @@ test("[T-34] [TXN-168] each shared lock is resolved separately, and the enclosin
   for (const isGc of [false, true]) {
     const fixture = scriptedFixture(({ method }) =>
       method === "KvCheckTxnStatus"
-        ? { ...NOTHING, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpirePessimisticRollback }
-        : { ...NOTHING, errors: [] }
+        ? { ...EMPTY_RESPONSE, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpirePessimisticRollback }
+        : { ...EMPTY_RESPONSE, errors: [] }
     );
     const region = await fixture.regions.locate(bytes("s"));
     const operation = fixture.operation();
     if (isGc) await fixture.clock.run(fixture.locks.forceResolve([wrapper], region, { operation }));
     else await fixture.clock.run(fixture.locks.resolve([wrapper], WRITE, operation));
     const requestBodies = (method: string): Record<string, unknown>[] =>
-      fixture.regions.sent.filter((one) => one.method === method).map(({ body }) =>
+      fixture.regions.sent.filter((taggedSnapshot) => taggedSnapshot.method === method).map(({ body }) =>
         body as Record<string, unknown>
       );
     assert.deepEqual(requestBodies("KvCheckTxnStatus").map(({ lockTs }) => lockTs), [LOCK_TS, LOCK_TS + 1n]);
@@ -367,7 +381,7 @@ test("[T-34] [TXN-168] each shared lock is resolved separately, and the enclosin
 
 test("[TXN-170] outcomeOf() times out on a live transaction and reports that it is still running", async () => {
   const fixture = scriptedFixture(() => ({
-    ...NOTHING,
+    ...EMPTY_RESPONSE,
     lockTtl: 60_000n,
     commitVersion: 0n,
     action: Action.NoAction,
@@ -396,10 +410,10 @@ test("[TXN-160] an unexpected key error from CheckTxnStatus is a protocol error 
 test("[T-33] a lock request is retried without lock resolution if the blocking lock was updated less than 300 ms ago", async () => {
   const held = (durationToLastUpdateMs: bigint): unknown => {
     const lock = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS, durationToLastUpdateMs };
-    return { ...NOTHING, errors: [locked("k", lock)], results: [], values: [], notFounds: [] };
+    return { ...EMPTY_RESPONSE, errors: [locked("k", lock)], results: [], values: [], notFounds: [] };
   };
   const responses = [held(1n), held(299n), held(300n), {
-    ...NOTHING,
+    ...EMPTY_RESPONSE,
     errors: [],
     results: [],
     values: [bytes("v")],
@@ -408,12 +422,12 @@ test("[T-33] a lock request is retried without lock resolution if the blocking l
   const fixture = scriptedFixture(({ method }) => {
     if (method === "KvPessimisticLock") return responses.shift();
     const rollbackStatus = {
-      ...NOTHING,
+      ...EMPTY_RESPONSE,
       lockTtl: 0n,
       commitVersion: 0n,
       action: Action.TTLExpirePessimisticRollback,
     };
-    return method === "KvCheckTxnStatus" ? rollbackStatus : { ...NOTHING, errors: [] };
+    return method === "KvCheckTxnStatus" ? rollbackStatus : { ...EMPTY_RESPONSE, errors: [] };
   });
   const { clock, regions } = fixture;
   const txn = await clock.run(new Transactions(fixture.parts, {}).begin({ mode: "pessimistic" }));

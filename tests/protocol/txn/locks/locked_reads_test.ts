@@ -24,7 +24,7 @@ const READS = {
   },
   scanKeys: async (txn, key) => {
     const results = await txn.scanKeys({ start: "a", end: "z" }, { reverse: true }).toArray();
-    return results.some((one) => text(one) === key) ? "present" : undefined;
+    return results.some((result) => text(result) === key) ? "present" : undefined;
   },
 } as const satisfies Record<string, (txn: Transaction, key: string) => Promise<string | undefined>>;
 
@@ -41,18 +41,20 @@ for (const [name, read] of Object.entries(READS)) {
       unlocked: "new",
       "made/unlocked": "new",
     });
-    await clock.run(otherClient.txns.run((one) => one.delete("deleted")));
+    await clock.run(otherClient.txns.run((result) => result.delete("deleted")));
     await clock.run(txn.lock(["changed", "deleted", "made"]));
     const values: Record<string, string | undefined> = {};
     for (const key of ["changed", "deleted", "made", "unlocked", "made/unlocked"]) {
       values[key] = await clock.run(read(txn, key));
     }
-    const [fresh, old] = name === "has" || name === "scanKeys" ? ["present", "present"] : ["new", "old"];
+    const [newValue, oldValue] = name === "has" || name === "scanKeys"
+      ? ["present", "present"]
+      : ["new", "old"];
     assert.deepEqual(values, {
-      changed: fresh,
+      changed: newValue,
       deleted: undefined,
-      made: fresh,
-      unlocked: old,
+      made: newValue,
+      unlocked: oldValue,
       "made/unlocked": undefined,
     });
     await clock.run(txn.rollback());
@@ -92,11 +94,11 @@ test("a scan's limit accounts for locked keys that were created or deleted after
   await seed(fixture, client, Object.fromEntries(keys.map((key) => [key, "old"])));
   const txn = await begin(fixture, client);
   const otherClient = await openRecording(fixture);
-  await clock.run(otherClient.txns.run((one) => {
-    one.delete("a");
-    one.delete("c");
-    one.put("d", "new");
-    one.put("x", "new");
+  await clock.run(otherClient.txns.run((result) => {
+    result.delete("a");
+    result.delete("c");
+    result.put("d", "new");
+    result.put("x", "new");
   }));
   await clock.run(txn.lock(["a", "c", "d", "x"]));
   const range = { start: "a", end: "z" };

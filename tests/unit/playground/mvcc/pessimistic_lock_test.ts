@@ -115,8 +115,8 @@ test("[TXN-114] values and notFounds are returned in key order", async () => {
   await db.put({ a: "1", c: "3" }, at(10), at(11));
   const values = await db.lock(["a", "b", "c"], at(30), at(40), { returnValues: true });
   assert.deepEqual([values.values.map(text), values.notFounds], [["1", "", "3"], [false, true, false]]);
-  const existence = await db.lock(["a", "b"], at(30), at(40), { checkExistence: true });
-  assert.deepEqual([existence.values, existence.notFounds], [[], [false, true]]);
+  const existenceResponse = await db.lock(["a", "b"], at(30), at(40), { checkExistence: true });
+  assert.deepEqual([existenceResponse.values, existenceResponse.notFounds], [[], [false, true]]);
   const plainResponse = await db.lock(["a", "b"], at(30), at(40));
   assert.deepEqual([plainResponse.values, plainResponse.notFounds], [[], []]);
 });

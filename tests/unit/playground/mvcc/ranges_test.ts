@@ -66,10 +66,10 @@ test("[TXN-187] a flashback restores old versions, and blocks writes and newer r
   await db.put({ b: null }, at(22), at(23));
   await db.prewrite({ x: "half" }, at(24));
   const request = { startKey: bytes(""), endKey: bytes(""), version: at(15), startTs: at(30) };
-  const notPrepared = await db.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
-  assert.ok(notPrepared.regionError?.FlashbackNotPrepared !== undefined);
-  const prepared = await db.call(method.kvPrepareFlashbackToVersion, "", request);
-  assert.deepEqual([prepared.regionError, prepared.error], [undefined, ""]);
+  const unpreparedResponse = await db.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
+  assert.ok(unpreparedResponse.regionError?.FlashbackNotPrepared !== undefined);
+  const prepareResponse = await db.call(method.kvPrepareFlashbackToVersion, "", request);
+  assert.deepEqual([prepareResponse.regionError, prepareResponse.error], [undefined, ""]);
   await db.call(method.kvPrepareFlashbackToVersion, "", request);
   const blockedRead = await db.call(method.kvGet, "a", { key: bytes("a"), version: at(40) });
   assert.equal(blockedRead.regionError?.FlashbackInProgress?.flashbackStartTs, at(30));

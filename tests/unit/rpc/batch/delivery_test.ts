@@ -20,7 +20,7 @@ const EMPTY_BYTES = new Uint8Array();
 async function sendGets(
   count: number,
   signal?: AbortSignal,
-): Promise<{ lanes: BatchStreamPool; results: Promise<number[]>[]; handlers: StreamHandlers }> {
+): Promise<{ batchStreams: BatchStreamPool; results: Promise<number[]>[]; handlers: StreamHandlers }> {
   const clock = new ManualClock();
   const streams: StreamHandlers[] = [];
   const transport = {
@@ -37,7 +37,7 @@ async function sendGets(
     maxMessageBytes: 1e7,
   };
   const owner = { onResponses: () => {}, onBatch: () => {}, onSettled: () => {} };
-  const lanes = new BatchStreamPool(
+  const batchStreams = new BatchStreamPool(
     { address: "store", transport: transport as never, clock },
     limits,
     owner as never,
@@ -53,11 +53,11 @@ async function sendGets(
   const results = Array.from(
     { length: count },
     () =>
-      new Promise((resolve, reject) => lanes.submit(request, resolve, reject))
+      new Promise((resolve, reject) => batchStreams.submit(request, resolve, reject))
         .then((response) => [...new Set((response as { value: Uint8Array }).value)]),
   );
   await clock.advance(0);
-  return { lanes, results, handlers: streams[0] ?? assert.fail("no stream") };
+  return { batchStreams, results, handlers: streams[0] ?? assert.fail("no stream") };
 }
 
 function messageOf(ids: readonly number[]): Uint8Array {
@@ -70,31 +70,31 @@ function messageOf(ids: readonly number[]): Uint8Array {
 
 function respond(handlers: StreamHandlers, ids: readonly number[]): void {
   const message = messageOf(ids);
-  const memory = handlers.allocate?.(message.length) ?? assert.fail("no allocator");
-  memory.set(message);
-  handlers.onMessage(memory);
+  const buffer = handlers.allocate?.(message.length) ?? assert.fail("no allocator");
+  buffer.set(message);
+  handlers.onMessage(buffer);
 }
 
 const range = (from: number, to: number): number[] =>
   Array.from({ length: to - from + 1 }, (_, i) => from + i);
 
 test("a message's buffer is not reused until all its responses are delivered, even if more messages arrive and the stream closes", async () => {
-  const { lanes, results, handlers } = await sendGets(24);
+  const { batchStreams, results, handlers } = await sendGets(24);
   for (const ids of [range(1, 8), range(9, 16), [17], range(18, 24)]) respond(handlers, ids);
-  assert.ok(lanes.size > 0, "everything was decoded at once");
+  assert.ok(batchStreams.size > 0, "everything was decoded at once");
   handlers.onClose({ code: 14, message: "lost", trailers: {}, origin: "transport", isMaybeExecuted: true });
   assert.deepEqual(await Promise.all(results), range(1, 24).map((id) => [id]));
-  assert.equal(lanes.size, 0);
+  assert.equal(batchStreams.size, 0);
 });
 
 test("an abort during the delivery of a large message rejects the calls that are still pending", async () => {
   const controller = new AbortController();
-  const { lanes, results, handlers } = await sendGets(8, controller.signal);
+  const { batchStreams, results, handlers } = await sendGets(8, controller.signal);
   respond(handlers, range(1, 8));
   controller.abort("aborted");
   const outcomes = await Promise.all(results.map((result) => result.catch((reason) => reason)));
   assert.deepEqual(outcomes, [[1], [2], [3], ...Array(5).fill("aborted")]);
-  assert.deepEqual([lanes.size, lanes.inFlight], [0, 0]);
+  assert.deepEqual([batchStreams.size, batchStreams.inFlight], [0, 0]);
 });
 
 test("a message in a transport-owned buffer is decoded before onMessage returns", async () => {

@@ -22,7 +22,7 @@ interface Stream {
 
 interface Setup {
   readonly clock: ManualClock;
-  readonly lanes: BatchStreamPool;
+  readonly batchStreams: BatchStreamPool;
   readonly streams: Stream[];
   get(timeoutMs?: number): Promise<unknown>;
   respond(stream: Stream): void;
@@ -49,7 +49,7 @@ function setUp(): Setup {
       };
     },
   };
-  const lanes = new BatchStreamPool({ address: "store:1", transport: transport as Transport, clock }, {
+  const batchStreams = new BatchStreamPool({ address: "store:1", transport: transport as Transport, clock }, {
     poolSize: 1,
     maxBatchSize: 128,
     maxInFlight: 1000,
@@ -67,7 +67,7 @@ function setUp(): Setup {
   const command = COMMANDS.RawGet as Descriptor<unknown, unknown>;
   return {
     clock,
-    lanes,
+    batchStreams,
     streams,
     get: (timeoutMs = 1000) =>
       new Promise((resolve, reject) => {
@@ -81,7 +81,7 @@ function setUp(): Setup {
           priority: 0,
           forwardedHost: undefined,
         };
-        lanes.submit(request, resolve, reject);
+        batchStreams.submit(request, resolve, reject);
       }),
     respond: ({ handlers, ids }) => {
       const responses = ids.map(() => ({ cmd: { case: "RawGet" as const, value: {} } }));
@@ -92,7 +92,7 @@ function setUp(): Setup {
 }
 
 test("an outdated stream drains its commands and ends, while new commands use a new stream", async () => {
-  const { clock, lanes, streams, get, respond } = setUp();
+  const { clock, batchStreams, streams, get, respond } = setUp();
   const earlierGet = get();
   await clock.advance(0);
   const [outdatedStream] = streams;
@@ -102,7 +102,7 @@ test("an outdated stream drains its commands and ends, while new commands use a 
   const laterGet = get();
   await clock.advance(0);
   assert.equal(streams.length, 2);
-  assert.deepEqual([lanes.inFlight, lanes.openStreams, outdatedStream.state], [2, 2, "open"]);
+  assert.deepEqual([batchStreams.inFlight, batchStreams.openStreams, outdatedStream.state], [2, 2, "open"]);
   respond(outdatedStream);
   await earlierGet;
   assert.equal(outdatedStream.state, "ended");
@@ -115,7 +115,10 @@ test("an outdated stream drains its commands and ends, while new commands use a 
     origin: "peer",
     isMaybeExecuted: true,
   });
-  assert.deepEqual([lanes.inFlight, lanes.openStreams, lanes.size, clock.pendingTimers], [0, 1, 0, 0]);
+  assert.deepEqual(
+    [batchStreams.inFlight, batchStreams.openStreams, batchStreams.size, clock.pendingTimers],
+    [0, 1, 0, 0],
+  );
 });
 
 test("an idle outdated stream ends immediately", async () => {
@@ -148,12 +151,12 @@ test("a stuck outdated stream is cancelled when its last command times out", asy
 });
 
 test("close() ends outdated streams too", async () => {
-  const { clock, lanes, streams, get } = setUp();
+  const { clock, batchStreams, streams, get } = setUp();
   const pending = assert.rejects(get(), (error) => TikvError.is(error) && error.kind === "closed");
   await clock.advance(0);
   streams[0]?.handlers.onOutdated?.();
-  lanes.close(new TikvError("closed", "the client is closed"));
+  batchStreams.close(new TikvError("closed", "the client is closed"));
   await pending;
   assert.equal(streams[0]?.state, "cancelled");
-  assert.equal(lanes.size, 0);
+  assert.equal(batchStreams.size, 0);
 });

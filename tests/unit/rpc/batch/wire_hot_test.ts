@@ -12,10 +12,10 @@ import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { type CommandName, COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { DetailedResponse } from "../../../../src/rpc/commands/bodies.ts";
 import { execDetailsOf } from "../../../../src/rpc/commands/exec_details.ts";
-import { arbitraryMessage, plain, unknownFields } from "../../../helpers/arbitraries.ts";
+import { arbitraryMessage, toPlainObject, unknownFields } from "../../../helpers/arbitraries.ts";
 import { throwsKind } from "../../../helpers/error_kind.ts";
 
-const HOT: Partial<Record<CommandName, readonly [DescMessage, DescMessage]>> = {
+const HOT_PATH_SCHEMAS: Partial<Record<CommandName, readonly [DescMessage, DescMessage]>> = {
   KvGet: [kvrpc.GetRequestSchema, kvrpc.GetResponseSchema],
   KvBatchGet: [kvrpc.BatchGetRequestSchema, kvrpc.BatchGetResponseSchema],
   KvScan: [kvrpc.ScanRequestSchema, kvrpc.ScanResponseSchema],
@@ -31,14 +31,14 @@ const HOT: Partial<Record<CommandName, readonly [DescMessage, DescMessage]>> = {
   RawScan: [kvrpc.RawScanRequestSchema, kvrpc.RawScanResponseSchema],
 };
 
-const hotCommands = Object.entries(HOT).map(([name, [request, response]]) => ({
+const hotPathCommands = Object.entries(HOT_PATH_SCHEMAS).map(([name, [request, response]]) => ({
   command: COMMANDS[name as CommandName] as Descriptor<unknown, unknown>,
   request,
   reply: response,
 }));
 
 // Clears each pair's `error` and `commitTs`, which are only set in responses.
-function asBody(message: Message): Message {
+function clearResponseFields(message: Message): Message {
   for (const pair of (message as { pairs?: Partial<kvrpc.KvPair>[] }).pairs ?? []) {
     delete pair.error;
     pair.commitTs = 0n;
@@ -48,12 +48,12 @@ function asBody(message: Message): Message {
 
 test("[RPC-033] the hot-path commands, and no others, have hand-written codecs", () => {
   const handWritten = Object.values(COMMANDS).filter(({ decodeFrom }) => decodeFrom !== undefined);
-  assert.deepEqual(handWritten.map(({ name }) => name).sort(), Object.keys(HOT).sort());
+  assert.deepEqual(handWritten.map(({ name }) => name).sort(), Object.keys(HOT_PATH_SCHEMAS).sort());
 });
 
-for (const { command, request, reply: response } of hotCommands) {
+for (const { command, request, reply: response } of hotPathCommands) {
   test(`[RPC-033] encode() of ${command.name} matches the generated encoder`, () => {
-    const bodies = arbitraryMessage(request, { without: ["context"] }).map(asBody);
+    const bodies = arbitraryMessage(request, { without: ["context"] }).map(clearResponseFields);
     fc.assert(fc.property(bodies, (body) => {
       assert.deepEqual(command.encode(body), toBinary(request, body));
     }));
@@ -73,7 +73,7 @@ for (const { command, request, reply: response } of hotCommands) {
           execDetailsV2: details,
           execDetailsV2Bytes: undefined,
         };
-        assert.deepEqual(plain(actual), plain(fromBinary(response, bytes)));
+        assert.deepEqual(toPlainObject(actual), toPlainObject(fromBinary(response, bytes)));
       }),
     );
   });

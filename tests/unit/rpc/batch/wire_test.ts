@@ -131,7 +131,7 @@ test("[RPC-014] BatchResponses locates each response of a generated message", ()
   );
   const health = fc.option(arbitraryMessage(kvrpc.HealthFeedbackSchema), { nil: undefined });
   const batch = new BatchResponses();
-  fc.assert(fc.property(shape, health, fc.nat(), unknownFields, (pairs, health, load, unknown) => {
+  fc.assert(fc.property(shape, health, fc.nat(), unknownFields, (pairs, health, load, unknownBytes) => {
     const message = create(tikv.BatchCommandsResponseSchema, {
       responses: pairs.map(([, response]) => response as tikv.BatchCommandsResponse_Response),
       requestIds: pairs.map(([id]) => BigInt(id)),
@@ -139,7 +139,11 @@ test("[RPC-014] BatchResponses locates each response of a generated message", ()
       tikvSendTimeNs: 2n ** 63n,
       ...(health === undefined ? {} : { healthFeedback: health as kvrpc.HealthFeedback }),
     });
-    const bytes = concatBytes(unknown, toBinary(tikv.BatchCommandsResponseSchema, message), unknown);
+    const bytes = concatBytes(
+      unknownBytes,
+      toBinary(tikv.BatchCommandsResponseSchema, message),
+      unknownBytes,
+    );
     read(bytes, batch);
     assert.equal(batch.count, pairs.length);
     assert.equal(batch.transportLayerLoad, load);

@@ -176,8 +176,8 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
       return;
     }
     case "checkpoint": {
-      const ofBuffer = buffer.checkpoint();
-      const existingCheckpoint = checkpoints.find((other) => other.ofBuffer === ofBuffer);
+      const bufferCheckpoint = buffer.checkpoint();
+      const existingCheckpoint = checkpoints.find((other) => other.bufferCheckpoint === bufferCheckpoint);
       if (existingCheckpoint !== undefined) {
         // Reusing a checkpoint is valid only if nothing was written since.
         assert.equal(model.marks.at(-1), existingCheckpoint.mark);
@@ -188,7 +188,7 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
       }
       const mark = { kind: "checkpoint" as const, cells: model.cells };
       model.marks.push(mark);
-      checkpoints.push({ ofBuffer, mark });
+      checkpoints.push({ bufferCheckpoint, mark });
       return;
     }
     case "revert": {
@@ -197,7 +197,7 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
       const markIndex = model.marks.indexOf(target.mark);
       const isAllowed = markIndex >= 0 &&
         model.marks.slice(markIndex).every(({ kind }) => kind === "checkpoint");
-      const failure = errorKindOf(() => buffer.revert(target.ofBuffer));
+      const failure = errorKindOf(() => buffer.revert(target.bufferCheckpoint));
       assert.equal(failure, isAllowed ? undefined : "misuse");
       if (!isAllowed) return;
       model.marks = model.marks.slice(0, markIndex + 1);
@@ -207,7 +207,7 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
 }
 
 interface Checkpoint {
-  readonly ofBuffer: BufferCheckpoint;
+  readonly bufferCheckpoint: BufferCheckpoint;
   readonly mark: Model["marks"][number];
 }
 

@@ -72,13 +72,13 @@ test("[TXN-052] only the innermost stage can be closed, and cleanup() ignores ha
 });
 
 test("[TXN-052] cleanup() keeps a new key only if it has persistent flags", () => {
-  const persistent: readonly [FlagChange, keyof typeof KEY_FLAG][] = [
+  const persistentFlags: readonly [FlagChange, keyof typeof KEY_FLAG][] = [
     ["locked", "locked"],
     ["locked-in-share-mode", "lockedInShareMode"],
     ["locked-value-exists", "lockedValueExists"],
     ["need-constraint-check", "needConstraintCheckInPrewrite"],
   ];
-  for (const [change, flag] of persistent) {
+  for (const [change, flag] of persistentFlags) {
     const buffer = new WriteBuffer();
     buffer.stage();
     buffer.put(A, b("1"), ["presume-not-exists", change]);
@@ -142,15 +142,19 @@ test("[TXN-053] revert() restores flags with the value but keeps lock flags", ()
 });
 
 test("[TXN-053] undoing an insert restores the earlier tombstone", () => {
-  for (const undo of ["cleanup", "revert"]) {
+  for (const rollbackMethod of ["cleanup", "revert"]) {
     const buffer = new WriteBuffer();
     buffer.delete(A);
-    const checkpoint = undo === "revert" ? buffer.checkpoint() : undefined;
-    const handle = undo === "cleanup" ? buffer.stage() : 0;
+    const checkpoint = rollbackMethod === "revert" ? buffer.checkpoint() : undefined;
+    const handle = rollbackMethod === "cleanup" ? buffer.stage() : 0;
     buffer.put(A, b("new"), ["newly-inserted", "presume-not-exists"]);
     if (checkpoint === undefined) buffer.cleanup(handle);
     else buffer.revert(checkpoint);
-    assert.deepEqual([...buffer.entries()], [{ key: A, flags: 0, write: { kind: "tombstone" } }], undo);
+    assert.deepEqual(
+      [...buffer.entries()],
+      [{ key: A, flags: 0, write: { kind: "tombstone" } }],
+      rollbackMethod,
+    );
   }
 });
 
@@ -179,18 +183,18 @@ test("[TXN-052] cleanup() restores the flags of flags-only keys", () => {
 
 test("[TXN-053] revert() works inside a stage but not across the start of an open stage", () => {
   const buffer = new WriteBuffer();
-  const outside = buffer.checkpoint();
+  const outerCheckpoint = buffer.checkpoint();
   buffer.stage();
   buffer.put(A, b("v1"));
-  const inside = buffer.checkpoint();
+  const innerCheckpoint = buffer.checkpoint();
   buffer.put(A, b("v2"));
-  buffer.revert(inside);
+  buffer.revert(innerCheckpoint);
   assert.deepEqual(buffer.get(A), valueOf("v1"));
-  throwsKind(() => buffer.revert(outside), "misuse");
+  throwsKind(() => buffer.revert(outerCheckpoint), "misuse");
   assert.deepEqual(buffer.get(A), valueOf("v1"));
   buffer.cleanup(1);
-  throwsKind(() => buffer.revert(inside), "misuse");
-  buffer.revert(outside);
+  throwsKind(() => buffer.revert(innerCheckpoint), "misuse");
+  buffer.revert(outerCheckpoint);
   assert.equal(buffer.keyCount, 0);
 });
 

@@ -71,15 +71,22 @@ test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and prima
     [PESSIMISTIC, { state: "released" }, {}, "release"],
     [PUT, { state: "released" }, {}, "fail"],
   ];
-  for (const [one, status, conditions, step] of rows) {
-    const lockCase = classifyLock(one, status, { ...NOT_EXPIRED, ...conditions });
-    assert.equal(LOCK_STEPS[lockCase], step, `${one.lockType} ${status.state} ${JSON.stringify(conditions)}`);
+  for (const [subject, status, conditions, step] of rows) {
+    const lockCase = classifyLock(subject, status, { ...NOT_EXPIRED, ...conditions });
+    assert.equal(
+      LOCK_STEPS[lockCase],
+      step,
+      `${subject.lockType} ${status.state} ${JSON.stringify(conditions)}`,
+    );
   }
 });
 
 test("[T-24] a missing primary is not rolled back before the lock expires", () => {
-  for (const one of [PUT, PESSIMISTIC]) {
-    assert.notEqual(LOCK_STEPS[classifyLock(one, { state: "missing" }, NOT_EXPIRED)], "roll-back-missing");
+  for (const subject of [PUT, PESSIMISTIC]) {
+    assert.notEqual(
+      LOCK_STEPS[classifyLock(subject, { state: "missing" }, NOT_EXPIRED)],
+      "roll-back-missing",
+    );
   }
 });
 
@@ -150,23 +157,26 @@ test("[TXN-160] [T-26] primaryStatusOf() distinguishes a released pessimistic lo
 
 test("[TXN-161] [T-29] [T-30] TxnStatusCache is a bounded LRU of final statuses and async commit keys", () => {
   const cache = new TxnStatusCache(2);
-  const [one, secondTxn, thirdTxn] = [1n, 2n, 3n].map((startTs) => ({ startTs, primary: bytes("p") })) as [
+  const [subject, secondTxn, thirdTxn] = [1n, 2n, 3n].map((startTs) => ({
+    startTs,
+    primary: bytes("p"),
+  })) as [
     TxnId,
     TxnId,
     TxnId,
   ];
-  cache.add(one, { state: "committed", commitTs: 5n }, [bytes("a")]);
+  cache.add(subject, { state: "committed", commitTs: 5n }, [bytes("a")]);
   cache.add(secondTxn, { state: "rolled-back" });
-  assert.deepEqual(cache.get(one)?.lockedKeys.map(text), ["a"]);
+  assert.deepEqual(cache.get(subject)?.lockedKeys.map(text), ["a"]);
   cache.add(thirdTxn, { state: "rolled-back" });
   assert.deepEqual([cache.size, cache.get(secondTxn)], [2, undefined]);
-  cache.markResolved(one);
-  assert.deepEqual(cache.get(one), { status: { state: "committed", commitTs: 5n }, lockedKeys: [] });
+  cache.markResolved(subject);
+  assert.deepEqual(cache.get(subject), { status: { state: "committed", commitTs: 5n }, lockedKeys: [] });
   // Adding the same status again is allowed; a different one indicates corruption.
-  cache.add(one, { state: "committed", commitTs: 5n });
-  throwsKind(() => cache.add(one, { state: "committed", commitTs: 6n }), "protocol");
-  throwsKind(() => cache.add(one, { state: "rolled-back" }), "protocol");
-  assert.equal(cache.get({ ...one, primary: bytes("q") }), undefined);
+  cache.add(subject, { state: "committed", commitTs: 5n });
+  throwsKind(() => cache.add(subject, { state: "committed", commitTs: 6n }), "protocol");
+  throwsKind(() => cache.add(subject, { state: "rolled-back" }), "protocol");
+  assert.equal(cache.get({ ...subject, primary: bytes("q") }), undefined);
 });
 
 test("[TXN-165] SecondaryStatuses reaches the same outcome in any response order", () => {

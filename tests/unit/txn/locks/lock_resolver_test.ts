@@ -59,8 +59,10 @@ test("[T-22] [T-77] a transaction is rolled back only after its primary's TTL ex
   await fixture.prewrite(["s"], { startTs, primary: "p", ttlMs: 1n, minCommitTs: startTs + 1n });
   const operation = fixture.operation();
   const lock = lockOf("s", "p", { lockVersion: startTs, lockTtl: 1n, lockType: Op.Put });
-  const early = await fixture.run(fixture.locks.resolve([lock], { callerTs: 0n, mode: "write" }, operation));
-  assert.ok(early.waitMs > 4_000 && early.waitMs <= 5_001, String(early.waitMs));
+  const earlyResult = await fixture.run(
+    fixture.locks.resolve([lock], { callerTs: 0n, mode: "write" }, operation),
+  );
+  assert.ok(earlyResult.waitMs > 4_000 && earlyResult.waitMs <= 5_001, String(earlyResult.waitMs));
   assert.deepEqual(await fixture.lockedKeys(), ["p", "s"]);
   await fixture.clock.advance(5_300);
   const late = await fixture.run(fixture.locks.resolve([lock], { callerTs: 0n, mode: "write" }, operation));
@@ -163,7 +165,10 @@ test("[TXN-161] [T-29] a cached async commit status resolves all keys without Ch
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s", "t"], { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n });
   await fixture.clock.advance(1_300);
-  using _once = fixture.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.dropRequest());
+  using _resolveFault = fixture.cluster.faults.add(
+    { method: "KvResolveLock", times: 1 },
+    fault.dropRequest(),
+  );
   assert.equal(await read(fixture, "s"), "s!");
   const lock = lockOf("t", "p", { lockVersion: startTs, useAsyncCommit: true });
   fixture.takeCalls();
@@ -238,7 +243,7 @@ test("[TXN-164] [T-69] background lock resolution continues after the reader abo
   await fixture.commit(["p"], startTs);
   const controller = new AbortController();
   const snapshot = await fixture.snapshot({ requestSource: "report", resourceGroup: "analysts" });
-  using _slow = fixture.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.delay(500));
+  using _delayRule = fixture.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.delay(500));
   const value = await fixture.run(snapshot.get("s", { signal: controller.signal }));
   assert.equal(value === undefined ? "" : text(value), "s!");
   controller.abort(new Error("gone"));
@@ -366,7 +371,7 @@ test("[TXN-163] a lost CheckTxnStatus response does not make a read undetermined
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs, ttlMs: 60_000n, secondaries: ["s"] });
-  using _lost = fixture.cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropResponse());
+  using _dropRule = fixture.cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropResponse());
   const snapshot = await fixture.snapshot();
   await assert.rejects(
     fixture.run(snapshot.get("s", { timeoutMs: 3_000 })),

@@ -24,7 +24,7 @@ test("[TXN-113] a lock call queued behind another honors its own timeout and sig
   const holder = await begin(fixture, client);
   await clock.run(holder.lock(["a"]));
   const txn = await begin(fixture, client);
-  const beganAt = clock.now();
+  const startedAt = clock.now();
   const blockedCall = txn.lock(["a"], { timeoutMs: 5_000 });
   const controller = new AbortController();
   const reason = new Error("canceled");
@@ -37,8 +37,8 @@ test("[TXN-113] a lock call queued behind another honors its own timeout and sig
     (error) => error === reason,
   )
     .then(() => clock.now());
-  assert.equal(await clock.run(abortedAt) - beganAt, 200);
-  assert.equal(await clock.run(timedOutAt) - beganAt, 300);
+  assert.equal(await clock.run(abortedAt) - startedAt, 200);
+  assert.equal(await clock.run(timedOutAt) - startedAt, 300);
   // Later calls still wait for the first.
   const lastCall = txn.lock(["d"]);
   await clock.advance(1_000);
@@ -123,7 +123,7 @@ test("[TXN-121] a lock from a statement's previous attempt is released if the ca
   locks.retryFair();
   await lock(["a"]);
   // "c" was unused for two attempts, so the retry rolls it back. The fault delays that PessimisticRollback.
-  using _slow = cluster.faults.add({ method: "KVPessimisticRollback", times: 1 }, fault.delay(3_000));
+  using _delayRule = cluster.faults.add({ method: "KVPessimisticRollback", times: 1 }, fault.delay(3_000));
   locks.retryFair();
   await assert.rejects(
     clock.run(locks.lock(
@@ -149,7 +149,7 @@ test("[TXN-116] [T-70] a transaction whose callback times out also rolls back th
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
   const lostLockResponses = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropResponse());
-  const rollbackLost = cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
+  const lostRollbacks = cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
   const runPromise = client.txns.run(async (txn) => {
     await assert.rejects(txn.lock(["a"], { timeoutMs: 500 }), TikvError);
     await new Promise<void>((resolve) => clock.timer(25_000, resolve));
@@ -157,7 +157,7 @@ test("[TXN-116] [T-70] a transaction whose callback times out also rolls back th
   clock.timer(22_000, () => {
     // The first PessimisticRollback has failed by now.
     lostLockResponses[Symbol.dispose]();
-    rollbackLost[Symbol.dispose]();
+    lostRollbacks[Symbol.dispose]();
     client.sent.length = 0;
   });
   await assert.rejects(clock.run(runPromise), TimeoutError);

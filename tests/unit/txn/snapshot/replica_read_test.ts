@@ -193,7 +193,7 @@ test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on 
   await cluster.transferLeader("k", 1n);
   await fixture.get("k", {});
   // The Commit is lost, which leaves the lock.
-  using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
+  using _dropRule = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
   const commitPromise = clock.run(
     client.with({ timeoutMs: 500 }).transaction((txn) => txn.put("k", "new"), { commit: "2pc" }),
   );

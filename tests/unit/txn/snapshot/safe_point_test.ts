@@ -75,7 +75,10 @@ test("[TXN-012] the cached safe point is discarded after a system suspend", asyn
 
 test("[TXN-012] without GetGCState, the GC safe point is refreshed every few seconds", async () => {
   await using fixture = await SnapshotFixture.start();
-  using _old = fixture.cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(UNIMPLEMENTED));
+  using _unimplementedRule = fixture.cluster.faults.add(
+    { method: "GetGCState" },
+    fault.grpcStatus(UNIMPLEMENTED),
+  );
   await fixture.put("a");
   const oldSnapshot = await fixture.snapshot({ cacheBytes: 0 });
   assert.equal(await fixture.run(oldSnapshot.has("a")), true);

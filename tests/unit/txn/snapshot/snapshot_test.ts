@@ -124,7 +124,7 @@ test("[TXN-145] getVersioned() waits for a committed lock to be resolved, becaus
   await fixture.prewrite(["p", "s"], { startTs });
   const commitTs = await fixture.commit(["p"], startTs);
   const snapshot = await fixture.snapshot();
-  using _slow = fixture.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.delay(500));
+  using _delayRule = fixture.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.delay(500));
   fixture.takeCalls();
   const result = await fixture.run(snapshot.getVersioned("s"));
   assert.deepEqual([textOf(result?.value), result?.commitTs], ["s!", commitTs]);
@@ -168,9 +168,9 @@ test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails 
 
 test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
   await using fixture = await SnapshotFixture.start();
-  const old = await fixture.snapshot();
+  const oldSnapshot = await fixture.snapshot();
   await fixture.put("a");
-  await fixture.run(old.get("a"));
+  await fixture.run(oldSnapshot.get("a"));
   const safeSnapshot = await fixture.snapshot();
   const load = (): Promise<SnapshotBound> => Promise.resolve({ ts: safeSnapshot.ts, isCollecting: false });
   const { background, settings } = fixture.session;
@@ -182,10 +182,10 @@ test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe poin
   });
   const operation = fixture.operation();
   await assert.rejects(
-    fixture.run(Promise.resolve(safePoint.check(old.ts, operation))),
+    fixture.run(Promise.resolve(safePoint.check(oldSnapshot.ts, operation))),
     (error) =>
       TikvError.is(error) && error.kind === "snapshot-too-old" && error.safePoint === safeSnapshot.ts &&
-      error.ts === old.ts,
+      error.ts === oldSnapshot.ts,
   );
   assert.equal(safePoint.check(safeSnapshot.ts, operation), undefined);
 });
@@ -207,19 +207,19 @@ test("[TXN-142] batchGet() sends one request for up to 5120 keys in a cached reg
   const keys = Array.from({ length: 5_121 }, (_, index) => `n${String(index).padStart(4, "0")}`);
   await fixture.put("n0000", "n5119");
   const snapshot = await fixture.snapshot({ cacheBytes: 0 });
-  const requestsFor = async (batchKeys: readonly string[]): Promise<number | undefined> => {
+  const countRequests = async (batchKeys: readonly string[]): Promise<number | undefined> => {
     fixture.takeCalls();
     const result = await fixture.run(snapshot.batchGet(batchKeys));
     assert.deepEqual([...result.values()].map(text), ["n0000!", "n5119!"]);
     return fixture.takeCalls()["KvBatchGet"];
   };
-  assert.equal(await requestsFor(keys.slice(0, -1)), 1);
-  assert.equal(await requestsFor(keys), 2);
+  assert.equal(await countRequests(keys.slice(0, -1)), 1);
+  assert.equal(await countRequests(keys), 2);
   await fixture.cluster.split("n3");
   // The first and the last key are in the same region.
   const crossRegionKeys = ["n0000", "n5119", "n0001"];
-  assert.equal(await requestsFor(crossRegionKeys), 3);
-  assert.equal(await requestsFor(crossRegionKeys), 2);
+  assert.equal(await countRequests(crossRegionKeys), 3);
+  assert.equal(await countRequests(crossRegionKeys), 2);
 });
 
 test("[TXN-155] batchGet() on a typed sub() view returns the view's keys, and the cache keeps the raw bytes", async () => {

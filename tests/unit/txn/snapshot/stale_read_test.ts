@@ -50,7 +50,7 @@ class Fixture {
     environment: this.environment,
     observe: this.observe,
   });
-  readonly time = new StaleTsProvider({
+  readonly staleTsProvider = new StaleTsProvider({
     clock: this.lockClock,
     safeTs: this.safeTs,
     background: this.background,
@@ -64,11 +64,11 @@ class Fixture {
   }
 
   ago(ms: number): Promise<Timestamp> {
-    return this.clock.run(this.time.ago(ms, this.operation()));
+    return this.clock.run(this.staleTsProvider.ago(ms, this.operation()));
   }
 
   newest(ms: number, labels = NO_LABELS): Promise<Timestamp> {
-    return this.clock.run(this.time.newest(ms, labels, this.operation()));
+    return this.clock.run(this.staleTsProvider.newest(ms, labels, this.operation()));
   }
 
   minimum(labels = NO_LABELS): Promise<bigint> {
@@ -140,12 +140,12 @@ test("[ORA-004] [ORA-005] the last timestamp never decreases if responses are re
   const fixture = new Fixture();
   const operation = fixture.operation();
   fixture.pdDelayMs = 100;
-  const slow = fixture.lockClock.timestamp(operation);
+  const slowRequest = fixture.lockClock.timestamp(operation);
   await fixture.clock.advance(50);
   fixture.pdDelayMs = 0;
-  const fast = await fixture.clock.run(fixture.lockClock.timestamp(operation));
-  await fixture.clock.run(slow);
-  assert.equal(fixture.lockClock.last?.ts, fast);
+  const fastTs = await fixture.clock.run(fixture.lockClock.timestamp(operation));
+  await fixture.clock.run(slowRequest);
+  assert.equal(fixture.lockClock.last?.ts, fastTs);
 });
 
 test("[TXN-011] [KV-007] minimum() returns the smallest nonzero safe timestamp of the stores", async () => {

@@ -154,7 +154,7 @@ test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its
   await clock.run(txn.lock(["before"]));
   txn.put("before", "1");
   const failure = new Error("of the body");
-  const failing = [
+  const failingCalls = [
     () => {
       txn.put("x", "1");
       throw failure;
@@ -165,7 +165,7 @@ test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its
       throw failure;
     },
   ];
-  for (const body of failing) {
+  for (const body of failingCalls) {
     await assert.rejects(clock.run(txn.statement(body, CURRENT)), (error) => error === failure);
     await clock.advance(500);
     assert.deepEqual(await locksIn(fixture, client), [`before@${txn.startTs}`]);
@@ -324,9 +324,9 @@ test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", asy
 test("[TXN-121] current-read statements cannot nest or run in an optimistic transaction", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
-  const optimistic = await begin(fixture, client, { mode: "optimistic" });
-  await assert.rejects(clock.run(optimistic.statement(() => {}, CURRENT)), hasKind("misuse"));
-  await clock.run(optimistic.statement(() => optimistic.put("a", "1")));
+  const optimisticTxn = await begin(fixture, client, { mode: "optimistic" });
+  await assert.rejects(clock.run(optimisticTxn.statement(() => {}, CURRENT)), hasKind("misuse"));
+  await clock.run(optimisticTxn.statement(() => optimisticTxn.put("a", "1")));
   const txn = await begin(fixture, client);
   await clock.run(txn.statement(async () => {
     await assert.rejects(txn.statement(() => {}, CURRENT), hasKind("misuse"));
@@ -352,11 +352,11 @@ test("[TXN-121] a current-read statement is rolled back if its enclosing plain s
     await txn.statement(() => txn.put("a", "1"), CURRENT);
     txn.put("b", "1");
   }));
-  const failed = txn.statement(async () => {
+  const failedStatement = txn.statement(async () => {
     await txn.statement(() => txn.put("c", "1"), CURRENT);
     throw new Error("of the whole");
   });
-  await assert.rejects(clock.run(failed), /of the whole/);
+  await assert.rejects(clock.run(failedStatement), /of the whole/);
   await clock.run(txn.commit());
   const values = [];
   for (const key of ["a", "b", "c"]) values.push(await valueOf(fixture, client, key));
@@ -371,13 +371,13 @@ test("[TXN-121] a lock call still pending when its statement fails is canceled",
   const txn = await begin(fixture, client);
   const startTime = clock.now();
   let pendingLock: Promise<unknown> | undefined;
-  const failing = txn.statement(async () => {
+  const failingCalls = txn.statement(async () => {
     pendingLock = txn.lock(["held"]);
     pendingLock.catch(() => {});
     await txn.get("x");
     throw new Error("of the body");
   }, CURRENT);
-  await assert.rejects(clock.run(failing), /of the body/);
+  await assert.rejects(clock.run(failingCalls), /of the body/);
   await assert.rejects(clock.run(pendingLock as Promise<unknown>), hasKind("misuse"));
   assert.ok(clock.now() - startTime < 1_000);
   await clock.run(holder.rollback());
@@ -390,12 +390,12 @@ test("[TXN-121] an insert in a statement fails with key-exists if the key was cr
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
   let runs = 0;
-  const failing = txn.statement(async () => {
+  const failingCalls = txn.statement(async () => {
     assert.equal(await txn.has("a"), runs > 0);
     if (++runs === 1) await seed(fixture, client, { a: "1" });
     txn.insert("a", "2");
   }, CURRENT);
-  await assert.rejects(clock.run(failing), KeyExistsError);
+  await assert.rejects(clock.run(failingCalls), KeyExistsError);
   assert.equal(runs, 2);
   await clock.run(txn.statement(() => txn.insert("b", "2"), CURRENT));
   await clock.run(txn.commit());

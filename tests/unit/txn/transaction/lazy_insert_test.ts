@@ -175,11 +175,11 @@ test("[TXN-125] a deadlock between a lazy insert and another transaction is dete
     txn.insert(last, "mine", LAZY);
     const commitPromise = txn.commit().then(() => "committed", (error) => error.kind as string);
     await clock.advance(100);
-    const beganAt = clock.now();
+    const startedAt = clock.now();
     const lockPromise = other.lock([last]).then(() => "locked", (error) => error.kind as string)
       .finally(() => other.rollback());
     assert.deepEqual(await clock.run(Promise.all([commitPromise, lockPromise])), ["committed", "deadlock"]);
-    assert.ok(clock.now() - beganAt < 3_000, `${clock.now() - beganAt} ms`);
+    assert.ok(clock.now() - startedAt < 3_000, `${clock.now() - startedAt} ms`);
   }
 });
 

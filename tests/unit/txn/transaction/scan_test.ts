@@ -72,7 +72,7 @@ interface Run {
   readonly rng: Rng;
   readonly txn: Transaction;
   readonly model: Model;
-  readonly note: string;
+  readonly label: string;
 }
 
 function writeRandomKeys({ rng, txn, model }: Run, count: number): void {
@@ -100,7 +100,7 @@ async function scanOnce(run: Run): Promise<void> {
   const isKeysOnly = rng.chance(30);
   const range = { ...(start === "" ? {} : { start }), ...(end === "" ? {} : { end }) };
   const options = { reverse, limit, batchSize };
-  const note = `${run.note} ${JSON.stringify({ ...range, ...options, isKeysOnly })}`;
+  const label = `${run.label} ${JSON.stringify({ ...range, ...options, isKeysOnly })}`;
   const pages = isKeysOnly
     ? onlyKeys(txn.scanKeys(range, options).pages())
     : txn.scan(range, options).pages();
@@ -114,17 +114,17 @@ async function scanOnce(run: Run): Promise<void> {
     const expected = remainingEntries();
     const { done, value: page } = await fixture.clock.run(pages.next());
     if (done === true) {
-      assert.deepEqual(visited === limit ? [] : expected, [], `more was expected: ${note}`);
+      assert.deepEqual(visited === limit ? [] : expected, [], `more was expected: ${label}`);
       return;
     }
-    assert.ok(page.length > 0 && page.length <= (batchSize ?? Infinity), note);
+    assert.ok(page.length > 0 && page.length <= (batchSize ?? Infinity), label);
     const actual = page.map(({ key, value }) => ({ key: text(key), value: isKeysOnly ? "" : text(value) }));
     const expectedPage = expected.slice(0, page.length).map((item) =>
       isKeysOnly ? { ...item, value: "" } : item
     );
-    assert.deepEqual(actual, expectedPage, note);
+    assert.deepEqual(actual, expectedPage, label);
     visited += page.length;
-    assert.ok(visited <= limit, note);
+    assert.ok(visited <= limit, label);
     lastKey = actual.at(-1)?.key;
     if (rng.chance(40)) writeRandomKeys(run, rng.below(4));
     if (rng.chance(5)) await fixture.cluster.split(rng.key());
@@ -141,18 +141,18 @@ async function* onlyKeys(
   for await (const page of pages) yield page.map((key) => ({ key, value: new Uint8Array(0) }));
 }
 
-async function readOnce({ fixture, rng, txn, model, note }: Run): Promise<void> {
+async function readOnce({ fixture, rng, txn, model, label }: Run): Promise<void> {
   const key = rng.key();
   const value = await fixture.clock.run(txn.get(key));
-  assert.equal(value === undefined ? undefined : text(value), model.get(key), note);
-  assert.equal(await fixture.clock.run(txn.has(key)), model.get(key) !== undefined, note);
+  assert.equal(value === undefined ? undefined : text(value), model.get(key), label);
+  assert.equal(await fixture.clock.run(txn.has(key)), model.get(key) !== undefined, label);
   const keys = Array.from({ length: rng.below(12) }, () => rng.key());
   const actual = await fixture.clock.run(txn.batchGet(keys));
   const expected = [...new Set(keys)].flatMap((item) => {
     const stored = model.get(item);
     return stored === undefined ? [] : [[item, stored]];
   });
-  assert.deepEqual([...actual].map(([item, stored]) => [text(item), text(stored)]), expected, note);
+  assert.deepEqual([...actual].map(([item, stored]) => [text(item), text(stored)]), expected, label);
 }
 
 test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model of the snapshot plus buffered writes", async () => {
@@ -171,7 +171,7 @@ test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model 
     await fixture.clock.run(txns.run((other) => {
       for (let count = 0; count < 10; count++) other.put(rng.key(), "too late");
     }));
-    const run: Run = { fixture, rng, txn, model: new Model(stored), note: `seed ${seed}` };
+    const run: Run = { fixture, rng, txn, model: new Model(stored), label: `seed ${seed}` };
     for (let round = 0; round < 12; round++) {
       writeRandomKeys(run, rng.below(8));
       await scanOnce(run);
@@ -283,10 +283,10 @@ test("[TXN-032] a scan that is closed or reaches its limit leaves no request in 
   const openScan = txn.scanKeys({}, { batchSize: 1 }).pages();
   await fixture.clock.run(openScan.next());
   await fixture.clock.run(openScan.next());
-  using _slow = fixture.cluster.faults.add({ method: "KvScan", skip: 1 }, fault.delay(60_000));
-  const limited = txn.scanKeys({ start: "a" }, { batchSize: 1, limit: 2 });
+  using _delayRule = fixture.cluster.faults.add({ method: "KvScan", skip: 1 }, fault.delay(60_000));
+  const limitedScan = txn.scanKeys({ start: "a" }, { batchSize: 1, limit: 2 });
   const before = fixture.clock.now();
-  assert.deepEqual((await fixture.clock.run(limited.toArray())).map(text), ["a", "b"]);
+  assert.deepEqual((await fixture.clock.run(limitedScan.toArray())).map(text), ["a", "b"]);
   await fixture.clock.run(openScan.return());
   await fixture.clock.advance(0);
   assert.equal(inFlight, 0);
@@ -301,7 +301,7 @@ test("[TXN-032] commit() is rejected during a scan request, and rollback() fails
   for (const key of ["a", "b", "c"]) txn.put(key, "own");
   const partialScan = txn.scanKeys({}, { batchSize: 1 }).pages();
   assert.equal((await fixture.clock.run(partialScan.next())).done, false);
-  using slow = fixture.cluster.faults.add({ method: "KvScan" }, fault.delay(60_000));
+  using delayRule = fixture.cluster.faults.add({ method: "KvScan" }, fault.delay(60_000));
   const rejection = assert.rejects(txn.scanKeys({}).toArray(), hasKind("misuse"));
   await fixture.clock.advance(10);
   await assert.rejects(fixture.clock.run(txn.commit()), hasKind("misuse"));
@@ -309,7 +309,7 @@ test("[TXN-032] commit() is rejected during a scan request, and rollback() fails
   await fixture.clock.run(txn.rollback());
   await fixture.clock.run(rejection);
   assert.ok(fixture.clock.now() - before < 1_000);
-  assert.ok(slow.hits > 0);
+  assert.ok(delayRule.hits > 0);
   await assert.rejects(fixture.clock.run(partialScan.next()), hasKind("misuse"));
 });
 
@@ -320,7 +320,7 @@ test("[TXN-032] scans are rejected while a commit is in flight", async () => {
   txn.put("a", "own");
   const [before, startedScan] = [txn.scanKeys({}), txn.scanKeys({}, { batchSize: 1 }).pages()];
   await fixture.clock.run(startedScan.next());
-  using _slow = fixture.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(100));
+  using _delayRule = fixture.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(100));
   const commitPromise = txn.commit();
   await assert.rejects(fixture.clock.run(startedScan.next()), hasKind("misuse"));
   await assert.rejects(fixture.clock.run(before.pages().next()), hasKind("misuse"));
