@@ -11,14 +11,14 @@ export class RangeIndex<T extends KeyRange> {
   readonly #byLength = new Map<number, KeyMap<Set<T>>>();
 
   add(range: T): void {
-    const prefix = prefixOf(range);
+    const prefix = commonPrefix(range);
     const byPrefix = this.#byLength.get(prefix.length) ?? new KeyMap<Set<T>>();
     byPrefix.set(prefix, (byPrefix.get(prefix) ?? new Set<T>()).add(range));
     this.#byLength.set(prefix.length, byPrefix);
   }
 
   delete(range: T): void {
-    const prefix = prefixOf(range);
+    const prefix = commonPrefix(range);
     const byPrefix = this.#byLength.get(prefix.length);
     const ranges = byPrefix?.get(prefix);
     ranges?.delete(range);
@@ -34,7 +34,7 @@ export class RangeIndex<T extends KeyRange> {
   }
 }
 
-function prefixOf({ start, end }: KeyRange): Uint8Array {
+function commonPrefix({ start, end }: KeyRange): Uint8Array {
   let length = 0;
   while (length < start.length && start[length] === end[length]) length++;
   return start.subarray(0, length);

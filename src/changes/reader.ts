@@ -233,7 +233,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
   }
 
   /** Acquires a permit for a snapshot read. */
-  admitRead(kind: SnapshotReason, signal: AbortSignal | undefined): Promise<Permit> {
+  acquireReadPermit(kind: SnapshotReason, signal: AbortSignal | undefined): Promise<Permit> {
     const { feed } = this.#context;
     const deadline = new Deadline(
       feed.session.settings.environment.clock,

@@ -116,7 +116,7 @@ export class RowMatcher {
     this.#deferredRows = undefined;
     let outcome: RowOutcome = "initialized";
     for (const row of deferredRows) {
-      this.#charge(-sizeOf(row));
+      this.#charge(-rowSize(row));
       if (row.type !== Event_LogType.COMMIT) continue;
       const isAmbiguous = this.#prewrites.get(row.startTs)?.get(row.key) === AMBIGUOUS;
       // If a commit has no prewrite, it happened before the scan's snapshot, and the scan has already
@@ -141,17 +141,17 @@ export class RowMatcher {
     const isAmbiguous = this.#deferredRows !== undefined && previousBytes !== undefined &&
       !isValueMissing(previousBytes) &&
       !isSameWrite(previousBytes, row);
-    if (previousBytes !== undefined) this.#charge(-sizeOf(previousBytes));
+    if (previousBytes !== undefined) this.#charge(-rowSize(previousBytes));
     txnRows.set(row.key, this.#chargeRow(isAmbiguous ? AMBIGUOUS : copyRow(row, true)));
   }
 
   #drop(startTs: bigint): void {
     this.#droppedTxns.add(startTs);
-    for (const row of this.#prewrites.get(startTs)?.values() ?? []) this.#charge(-sizeOf(row));
+    for (const row of this.#prewrites.get(startTs)?.values() ?? []) this.#charge(-rowSize(row));
     this.#prewrites.delete(startTs);
     this.#deferredRows = this.#deferredRows?.filter((row) => {
       if (row.startTs !== startTs) return true;
-      this.#charge(-sizeOf(row));
+      this.#charge(-rowSize(row));
       this.#recordDroppedCommit(row);
       return false;
     });
@@ -165,7 +165,7 @@ export class RowMatcher {
   }
 
   #chargeRow(row: Event_Row): Event_Row {
-    this.#charge(sizeOf(row));
+    this.#charge(rowSize(row));
     return row;
   }
 
@@ -186,7 +186,7 @@ export class RowMatcher {
     const prewrite = txnRows?.get(key);
     if (txnRows === undefined || prewrite === undefined) return undefined;
     txnRows.delete(key);
-    this.#charge(-sizeOf(prewrite));
+    this.#charge(-rowSize(prewrite));
     if (txnRows.size === 0) this.#prewrites.delete(startTs);
     return prewrite;
   }
@@ -221,7 +221,7 @@ function copyRow(row: Event_Row, hasValues: boolean): Event_Row {
   };
 }
 
-function sizeOf({ key, value, oldValue }: Event_Row): number {
+function rowSize({ key, value, oldValue }: Event_Row): number {
   return ROW_OVERHEAD_BYTES + 2 * key.length + value.length + oldValue.length;
 }
 

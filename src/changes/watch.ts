@@ -70,7 +70,7 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
           const { startReader } = await context.load();
           let watch: Watch<ValueOut<V>> | undefined = undefined;
           // `watch` is assigned before the first row arrives, which happens in a later event loop task.
-          const onCommit = (row: RowChange): void => watch?.hint(row);
+          const onCommit = (row: RowChange): void => watch?.onCommit(row);
           const reader = await startReader(
             watchTarget.ranges,
             { signal, canPoll: true, onCommit },
@@ -102,8 +102,10 @@ function toWatchTarget(target: Iterable<KeyInput> | PrefixInput): WatchTarget {
     }
     return { ranges: [toRange(target)], keys: undefined };
   }
-  const sorted = [...target].map(toOwnBytes).sort(compareBytes);
-  const keys = sorted.filter((key, index) => index === 0 || !equalBytes(key, sorted[index - 1] ?? key));
+  const sortedKeys = [...target].map(toOwnBytes).sort(compareBytes);
+  const keys = sortedKeys.filter((key, index) =>
+    index === 0 || !equalBytes(key, sortedKeys[index - 1] ?? key)
+  );
   if (keys.length === 0) throw new RangeError("watch() needs at least one key");
   return { ranges: keys.map((key) => ({ start: key, end: keyAfter(key) })), keys };
 }
@@ -153,7 +155,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   }
 
   /** Records a row that is committed but not yet resolved. */
-  hint({ key, commitTs }: RowChange): void {
+  onCommit({ key, commitTs }: RowChange): void {
     const isLarge = this.#encodedValues.size > MAX_HINTED_ENTRIES || this.#storedBytes > MAX_HINTED_BYTES;
     if (isLarge || commitTs <= (this.#ts ?? 0n)) return;
     const isNewest = commitTs > (this.#hints.get(key) ?? 0n);
@@ -184,7 +186,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
     const ts = kind === "first" ? reader.startTs : undefined;
     const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#abortController.signal) });
     const values = new KeyMap<Uint8Array>();
-    const permit = await reader.admitRead(kind, this.#abortController.signal);
+    const permit = await reader.acquireReadPermit(kind, this.#abortController.signal);
     try {
       if (keys !== undefined) {
         for (const [key, value] of await snapshot.batchGet(keys)) values.set(key, value);

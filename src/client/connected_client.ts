@@ -129,7 +129,7 @@ async function startFeeds(
   { mode, defaults }: { readonly mode: ChangesOptions["dataMode"]; readonly defaults: CallOptions },
 ): Promise<FeedOpener> {
   const { clusterId, session: { settings } } = layers;
-  const { createFeedOpener: feedStartOf } = await loadModule(
+  const { createFeedOpener } = await loadModule(
     settings.environment.clock,
     import("../changes/reader.ts"),
   );
@@ -141,7 +141,7 @@ async function startFeeds(
     defaults: { ...defaults, signal: undefined },
     releasesLazily: true,
   };
-  return feedStartOf({
+  return createFeedOpener({
     feed,
     clusterId,
     defaults,

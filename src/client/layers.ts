@@ -108,10 +108,10 @@ function pdOf(core: CoreLayers, mode: DataMode): Pd {
 
 function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
   const { transport, clusterId, stores, guard, keyspace, session: { settings, closing } } = core;
-  const { environment: { clock }, connectionsPerStore: lane } = settings;
+  const { environment: { clock }, connectionsPerStore: connectionIndex } = settings;
   const openStreams = async (): Promise<FeedDependencies["streams"]> => {
     const { FeedStreams } = await loadModule(clock, import("../changes/feed_streams.ts"));
-    return new FeedStreams({ transport, clock, clusterId, connectionIndex: lane, closeSignal: closing });
+    return new FeedStreams({ transport, clock, clusterId, connectionIndex, closeSignal: closing });
   };
   let streams: ReturnType<typeof openStreams> | undefined;
   return async (mode) => {

@@ -6,10 +6,10 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import * as compact from "../../gen/compact.ts";
 import {
+  computeRequestCost,
+  computeResponseCost,
   type Consumption,
   consumptionToProto,
-  costOfResponse,
-  requestCost,
   type RequestCostInput,
   type ResponseCostInput,
   ruV2Of,
@@ -69,7 +69,7 @@ export function withResourceControl(
       }
       const { weights } = groupControllers;
       const size = sizeOfRequest(region, request, zone);
-      const cost = requestCost(weights, size);
+      const cost = computeRequestCost(weights, size);
       const { clock } = operation.environment;
       const startedAt = clock.now();
       const waitForTokens = async (wait: Promise<void> | undefined): Promise<void> => {
@@ -103,7 +103,7 @@ export function withResourceControl(
       }
       const traffic = trafficOf(records.slice(firstRecordIndex));
       const details = execDetailsOf(findAttemptRecord(response as MeasuredResponse, records));
-      const responseCost: Consumption = costOfResponse(weights, size, {
+      const responseCost: Consumption = computeResponseCost(weights, size, {
         ...sizeOfResponse(response as ResponseData, { details, weights: ruV2Weights, isWrite: size.isWrite }),
         otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes,
       });

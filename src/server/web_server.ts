@@ -59,8 +59,8 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   http2.on("session", (session) => {
     session.on("error", () => {});
     guardAgainstGoaway(session);
-    const closed = new Promise<void>((resolve) => void session.once("close", () => resolve()));
-    sessions.set(session, closed.then(() => void sessions.delete(session)));
+    const closedPromise = new Promise<void>((resolve) => void session.once("close", () => resolve()));
+    sessions.set(session, closedPromise.then(() => void sessions.delete(session)));
     // close() sends GOAWAY, even in reply to the peer's, which crashes Deno 2.9.6 if streams are open. The
     // session ends with its socket instead.
     session.close = () => {};
@@ -80,14 +80,14 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     timer.cancel();
   };
   const shutDown = async (timeoutMs: number): Promise<void> => {
-    const closed = new Promise<void>((resolve) => void acceptor.close(() => resolve()));
+    const closedPromise = new Promise<void>((resolve) => void acceptor.close(() => resolve()));
     ending.abort();
     await waitForAll(inFlight, timeoutMs);
     // A client that writes to a closed connection may lose its unread responses, so send GOAWAY first.
     for (const session of sessions.keys()) if (!session.destroyed) session.goaway(0, MAX_STREAM_ID);
     await waitForAll(sessions.values(), GOAWAY_GRACE_MS);
     for (const socket of [...sockets]) socket.destroy();
-    await closed;
+    await closedPromise;
   };
   let closePromise: Promise<void> | undefined;
   return {
@@ -111,7 +111,7 @@ async function exchange(
   exchangeOptions: WebExchangeOptions,
 ): Promise<void> {
   const disconnect = new AbortController();
-  const closed = new Promise<void>((resolve) => {
+  const closedPromise = new Promise<void>((resolve) => {
     response.on("close", () => {
       disconnect.abort();
       resolve();
@@ -129,7 +129,7 @@ async function exchange(
     const release = exchangeOptions.idle.suspendTimeout(request.socket);
     // Only HTTP/1.1 restarts the idle timeout. An HTTP/2 client reuses a single connection, and closing it
     // could race with a write.
-    if (request.httpVersionMajor === 1) void closed.then(release);
+    if (request.httpVersionMajor === 1) void closedPromise.then(release);
   }
   const result = rejection !== undefined
     ? rejection
@@ -149,7 +149,7 @@ async function exchange(
   serverResponse.writeHead(result.status, responseHeaders);
   if (result.body !== null) await pipeBody(result.body, serverResponse, disconnect.signal);
   serverResponse.end();
-  await closed;
+  await closedPromise;
 }
 
 async function runHandler(handle: () => Promise<Response>): Promise<Response> {

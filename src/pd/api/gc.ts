@@ -160,7 +160,9 @@ export class GcClient {
     const response = await this.#conn.call(compact.PD_GetAllKeyspacesGCStates, { header }, call);
     return {
       // PD also returns empty entries for keyspaces that use unified GC.
-      states: response.gcStates.filter((state) => state.isKeyspaceLevelGc || keyspaceOf(state) === undefined)
+      states: response.gcStates.filter((state) =>
+        state.isKeyspaceLevelGc || keyspaceIdOf(state) === undefined
+      )
         .map(gcStateFromProto),
       ...barriersFromProto(response.globalGcBarriers),
     };
@@ -196,10 +198,10 @@ export class GcClient {
         if (!isUnknownPdError(error)) throw error;
         // A global barrier must not precede the safe point of any keyspace.
         const { states } = await this.states(call);
-        const advancedState = states.find(({ txnSafePoint }) => ts < txnSafePoint);
-        throw advancedState === undefined
+        const blockingState = states.find(({ txnSafePoint }) => ts < txnSafePoint);
+        throw blockingState === undefined
           ? error
-          : barrierTooOldError(name, { ts, safePoint: advancedState.txnSafePoint, cause: error });
+          : barrierTooOldError(name, { ts, safePoint: blockingState.txnSafePoint, cause: error });
       }
     }
     return await withFallback(async () => {
@@ -358,9 +360,9 @@ export class GcClient {
    * requested with the keyspace's ID (`redirectKeyspace`).
    */
   async #loadOwnerScope(keyspaceId: number, call: PdCall): Promise<ReturnType<typeof toKeyspaceScope>> {
-    const { keyspaceId: owner } = await this.#loadState({ keyspaceId }, call);
-    if (owner === undefined) await this.#assertUnifiedGc(keyspaceId, call);
-    return toKeyspaceScope(owner ?? NULL_KEYSPACE_ID);
+    const { keyspaceId: ownerId } = await this.#loadState({ keyspaceId }, call);
+    if (ownerId === undefined) await this.#assertUnifiedGc(keyspaceId, call);
+    return toKeyspaceScope(ownerId ?? NULL_KEYSPACE_ID);
   }
 
   /**
@@ -464,14 +466,14 @@ function toKeyspaceScope(keyspaceId: number): { keyspace: { case: "keyspaceId"; 
 }
 
 /** Returns the keyspace ID; undefined for the null keyspace. */
-function keyspaceOf({ keyspaceScope }: GCState): number | undefined {
+function keyspaceIdOf({ keyspaceScope }: GCState): number | undefined {
   const id = keyspaceScope?.keyspace.case === "keyspaceId" ? keyspaceScope.keyspace.value : undefined;
   return id === undefined || id > MAX_KEYSPACE_ID ? undefined : id;
 }
 
 function gcStateFromProto(state: GCState): PdGcState {
   return {
-    keyspaceId: state.isKeyspaceLevelGc ? keyspaceOf(state) : undefined,
+    keyspaceId: state.isKeyspaceLevelGc ? keyspaceIdOf(state) : undefined,
     txnSafePoint: state.txnSafePoint as Timestamp,
     gcSafePoint: state.gcSafePoint as Timestamp,
     ...barriersFromProto(state.gcBarriers),

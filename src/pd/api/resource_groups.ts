@@ -121,7 +121,7 @@ export class ResourceGroupClient {
   async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
     const { withRuStats = false } = scope;
     if (withRuStats) await this.#assertSupports(GROUP_CONSUMPTION, call);
-    const request = { keyspaceId: keyspaceOf(scope), withRuStats };
+    const request = { keyspaceId: toKeyspaceField(scope), withRuStats };
     const { groups } = await this.#conn.call(compact.ResourceManager_ListResourceGroups, request, call);
     return groups.map((group) => groupFromProto(group, withRuStats));
   }
@@ -146,7 +146,7 @@ export class ResourceGroupClient {
       name,
       mode: GroupMode.RUMode,
       priority: DEFAULT_PRIORITY,
-      keyspaceId: keyspaceOf(scope),
+      keyspaceId: toKeyspaceField(scope),
     });
     applySettings(group, settings);
     await this.#conn.call(compact.ResourceManager_AddResourceGroup, { group }, { ...call, isWrite: true });
@@ -165,7 +165,7 @@ export class ResourceGroupClient {
     }
     // PD replaces all settings, so resend the unchanged ones too.
     applySettings(group, settings);
-    group.keyspaceId = create(compact.resource_manager_KeyspaceIDValue, keyspaceOf(scope));
+    group.keyspaceId = create(compact.resource_manager_KeyspaceIDValue, toKeyspaceField(scope));
     group.RUStats = undefined;
     // Clear the token count, or PD would add it to the group's balance (`GroupTokenBucket.patch()`).
     ensureTokenBucket(group).bucket.tokens = 0;
@@ -174,7 +174,7 @@ export class ResourceGroupClient {
 
   /** Returns whether the group existed. */
   async delete(name: string, scope: GroupScope, call: PdOperationCall): Promise<boolean> {
-    const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope) };
+    const request = { resourceGroupName: name, keyspaceId: toKeyspaceField(scope) };
     // PD 8 reports success when it deletes a missing group.
     if (await this.#load(name, scope, call) === undefined) return false;
     try {
@@ -196,7 +196,7 @@ export class ResourceGroupClient {
     const responses = await acquireTokens({ conn: this.#conn, managers: this.#managers }, {
       requests: [{
         resourceGroupName: name,
-        keyspaceId: keyspaceOf(scope),
+        keyspaceId: toKeyspaceField(scope),
         // Report only; request no tokens.
         request: { case: "ruItems", value: { requestRU: [] } },
         consumptionSinceLastRequest: encodeConsumption(usage),
@@ -233,7 +233,7 @@ export class ResourceGroupClient {
   ): Promise<ResourceGroup | undefined> {
     const { withRuStats = false } = scope;
     if (withRuStats) await this.#assertSupports(GROUP_CONSUMPTION, call);
-    const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
+    const request = { resourceGroupName: name, keyspaceId: toKeyspaceField(scope), withRuStats };
     try {
       const { group } = await this.#conn.call(compact.ResourceManager_GetResourceGroup, request, call);
       return group;
@@ -249,7 +249,7 @@ export interface GroupScope {
   readonly withRuStats?: boolean | undefined;
 }
 
-function keyspaceOf({ keyspaceId }: GroupScope): { readonly keyspace: KeyspaceIDValue["keyspace"] } {
+function toKeyspaceField({ keyspaceId }: GroupScope): { readonly keyspace: KeyspaceIDValue["keyspace"] } {
   return { keyspace: { case: "value", value: keyspaceId } };
 }
 

@@ -19,9 +19,9 @@ export async function splitAtKeys(
 ): Promise<PdSplit> {
   // Sort and deduplicate: TiKV drops keys that are not ascending (`split_observer.rs`), and PD then waits a
   // minute for those splits.
-  const sorted = [...keys].sort(compareBytes)
+  const sortedKeys = [...keys].sort(compareBytes)
     .filter((key, index, all) => index === 0 || !equalBytes(key, all[index - 1] ?? key));
-  const newKeys = await excludeExistingBoundaries(meta, sorted, call);
+  const newKeys = await excludeExistingBoundaries(meta, sortedKeys, call);
   if (newKeys.length === 0) return { finishedPercentage: 100, regionIds: [] };
   const split = await meta.splitRegions(newKeys, { ...call, isWrite: true });
   // Count the new regions, because PD rounds its percentage up.
@@ -32,7 +32,9 @@ export async function splitAtKeys(
   if (splitOnStores !== undefined) {
     return { finishedPercentage: 100, regionIds: await splitOnStores(newKeys, call.operation) };
   }
-  const unfinishedPercentage = Math.ceil((100 - split.finishedPercentage) * newKeys.length / sorted.length);
+  const unfinishedPercentage = Math.ceil(
+    (100 - split.finishedPercentage) * newKeys.length / sortedKeys.length,
+  );
   return { ...split, finishedPercentage: 100 - unfinishedPercentage };
 }
 
@@ -58,12 +60,12 @@ export async function splitAndScatter(
  */
 async function excludeExistingBoundaries(
   meta: PdMeta,
-  sorted: readonly Uint8Array[],
+  sortedKeys: readonly Uint8Array[],
   call: PdOperationCall,
 ): Promise<Uint8Array[]> {
   const newKeys: Uint8Array[] = [];
   let region: PdRegion | undefined;
-  for (const key of sorted) {
+  for (const key of sortedKeys) {
     if (region === undefined || (region.end.length > 0 && compareBytes(key, region.end) >= 0)) {
       region = await meta.regionByKey(key, call);
     }

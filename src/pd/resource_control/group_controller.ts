@@ -106,7 +106,7 @@ export class GroupController {
   /** Acquires tokens for a request. Returns a promise only if the request must wait. */
   acquire(cost: Consumption, operation: Operation): Promise<void> | undefined {
     const units = unitsOf(cost);
-    addTo(this.#consumption, cost);
+    addConsumption(this.#consumption, cost);
     if (this.#isUnlimited) return undefined;
     if (this.#waiters.length === 0 && this.#refill() > 0) {
       this.#consume(units);
@@ -117,7 +117,7 @@ export class GroupController {
 
   /** Consumes tokens without waiting, for completed work or requests that must not be throttled. */
   charge(cost: Consumption): void {
-    addTo(this.#consumption, cost);
+    addConsumption(this.#consumption, cost);
     if (!this.#isUnlimited) this.#consume(unitsOf(cost));
   }
 
@@ -131,20 +131,20 @@ export class GroupController {
     this.#storeCounters.set(storeId, { ...this.#globalCounter });
     if (storeCounter === undefined) return undefined;
     const penalty = { ...this.#globalCounter };
-    addTo(penalty, storeCounter, -1);
+    addConsumption(penalty, storeCounter, -1);
     return unitsOf(penalty) > 0 ? penalty : undefined;
   }
 
   /** Records the total cost of a request that a store has served. */
   onResponse(storeId: bigint, cost: Consumption): void {
-    addTo(this.#globalCounter, cost);
+    addConsumption(this.#globalCounter, cost);
     const storeCounter = this.#storeCounters.get(storeId);
-    if (storeCounter !== undefined) addTo(storeCounter, cost);
+    if (storeCounter !== undefined) addConsumption(storeCounter, cost);
   }
 
   /** Refunds the tokens of a request that was not executed. */
   refund(cost: Consumption): void {
-    addTo(this.#consumption, cost, -1);
+    addConsumption(this.#consumption, cost, -1);
     if (!this.#isUnlimited) this.#tokens += unitsOf(cost);
   }
 
@@ -174,7 +174,7 @@ export class GroupController {
     this.#reportedAt = now;
     if (unitsOf(usage) >= MIN_UNITS) this.#lastActiveAt = now;
     const reported = { ...this.#reported };
-    addTo(reported, usage);
+    addConsumption(reported, usage);
     this.#reported = reported;
     this.#refill();
     // Add the unused tokens of the previous trickle to the new grant.
@@ -220,7 +220,7 @@ export class GroupController {
     const waitMs = deficit / this.#maxFillRatePerMs;
     // Fail fast if the deadline would expire even at the group's full rate.
     if (waitMs > deadline.remainingMs()) {
-      addTo(this.#consumption, cost, -1);
+      addConsumption(this.#consumption, cost, -1);
       throw new TikvError(
         "overloaded",
         `Cannot ${action}: none are available for ${Math.ceil(waitMs)} ms, ` +
@@ -231,7 +231,7 @@ export class GroupController {
       const cancel = (reason: unknown): void => {
         const index = this.#waiters.indexOf(waiter);
         if (index >= 0) this.#waiters.splice(index, 1);
-        addTo(this.#consumption, cost, -1);
+        addConsumption(this.#consumption, cost, -1);
         reject(reason);
       };
       const stop = deadline.onExpired(action, cancel);
@@ -306,7 +306,7 @@ function unitsOf({ rRU, wRU }: Consumption): number {
   return rRU + wRU;
 }
 
-function addTo(sum: Consumption, delta: Consumption, sign: 1 | -1 = 1): void {
+function addConsumption(sum: Consumption, delta: Consumption, sign: 1 | -1 = 1): void {
   for (const name of Object.keys(sum) as (keyof Consumption)[]) sum[name] += sign * delta[name];
 }
 

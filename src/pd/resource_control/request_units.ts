@@ -81,7 +81,7 @@ export function zeroConsumption(): Consumption {
   };
 }
 
-export function requestCost(
+export function computeRequestCost(
   weights: RuWeights,
   { isWrite, writtenBytes, replicas, hasZone }: RequestCostInput,
 ): Consumption {
@@ -102,7 +102,7 @@ export function requestCost(
 }
 
 /** Returns the additional cost charged from the response. */
-export function costOfResponse(
+export function computeResponseCost(
   weights: RuWeights,
   { isWrite }: Pick<RequestCostInput, "isWrite">,
   { readBytes, processMs, otherZoneBytes, ruV2 }: ResponseCostInput,

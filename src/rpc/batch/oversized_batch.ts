@@ -71,10 +71,10 @@ export class OversizedBatchFilter {
     const wireType = tag & 7;
     const hasVarint = header.length > tagBytes;
     if (wireType === FIXED64 || wireType === FIXED32) this.#beginField(wireType === FIXED64 ? 8 : 4);
-    else if (wireType !== VARINT && wireType !== BYTES) {
+    else if (wireType !== VARINT && wireType !== LENGTH_DELIMITED) {
       throw malformedError(`it has a field of type ${wireType}`);
     } else if (hasVarint) {
-      this.#beginField(wireType === BYTES ? decodeVarint(header.slice(tagBytes)) : 0, tag);
+      this.#beginField(wireType === LENGTH_DELIMITED ? decodeVarint(header.slice(tagBytes)) : 0, tag);
     }
   }
 
@@ -101,8 +101,8 @@ function malformedError(reason: string): TikvError {
 
 const VARINT = 0;
 const FIXED64 = 1;
-const BYTES = 2;
+const LENGTH_DELIMITED = 2;
 const FIXED32 = 5;
 const MAX_VARINT_BYTES = 10;
 /** Field 1 of `BatchCommandsResponse`. */
-const RESPONSES_TAG = 1 << 3 | BYTES;
+const RESPONSES_TAG = 1 << 3 | LENGTH_DELIMITED;

@@ -299,7 +299,7 @@ async function deliverInSlices(responses: readonly PendingResponse[], reader: Pr
 
 /** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
 function deliver(entry: BatchEntry, reader: ProtoReader): void {
-  const expectedTag = (entry.tag << 3 | BYTES) >>> 0;
+  const expectedTag = (entry.tag << 3 | LENGTH_DELIMITED) >>> 0;
   let response: unknown;
   let hasResponse = false;
   const isEmpty = reader.pos === reader.end;
@@ -421,7 +421,7 @@ const MAX_EXECUTION_MS = 60_000;
 /** Maximum number of expired IDs to track. Responses to older commands are reported as unknown. */
 const MAX_EXPIRED_IDS = 16_384;
 
-const BYTES = 2;
+const LENGTH_DELIMITED = 2;
 
 /** Approximate number of microtasks from resolving a scan response until its caller resumes. */
 const YIELD_MICROTASKS = 24;

@@ -44,7 +44,7 @@ export function writeBatchRequest(
   let idBytes = 0;
   for (const { id, tag, context, body } of items) {
     const size = messageSize(context, body);
-    const field = (tag << 3 | BYTES) >>> 0;
+    const field = (tag << 3 | LENGTH_DELIMITED) >>> 0;
     writer.varint(REQUESTS_TAG).varint(varintSize(field) + varintSize(size) + size).varint(field).varint(
       size,
     );
@@ -142,13 +142,13 @@ export function readHealthFeedback(bytes: Uint8Array): HealthFeedback {
 const ITEM_BYTES = 48;
 
 const VARINT = 0;
-const BYTES = 2;
+const LENGTH_DELIMITED = 2;
 
-const CONTEXT_TAG = 1 << 3 | BYTES;
-const REQUESTS_TAG = 1 << 3 | BYTES;
-const RESPONSES_TAG = 1 << 3 | BYTES;
-const PACKED_IDS_TAG = 2 << 3 | BYTES;
+const CONTEXT_TAG = 1 << 3 | LENGTH_DELIMITED;
+const REQUESTS_TAG = 1 << 3 | LENGTH_DELIMITED;
+const RESPONSES_TAG = 1 << 3 | LENGTH_DELIMITED;
+const PACKED_IDS_TAG = 2 << 3 | LENGTH_DELIMITED;
 const REQUEST_ID_TAG = 2 << 3 | VARINT;
 const SEND_TIME_TAG = 3 << 3 | VARINT;
 const LOAD_TAG = 3 << 3 | VARINT;
-const HEALTH_TAG = 4 << 3 | BYTES;
+const HEALTH_TAG = 4 << 3 | LENGTH_DELIMITED;

@@ -5,7 +5,7 @@
 import { EMPTY } from "../../bytes/concat.ts";
 import { ProtoWriter } from "../../bytes/writer.ts";
 import {
-  BYTES,
+  LENGTH_DELIMITED,
   VARINT,
   writeBool,
   writeBytes,
@@ -94,18 +94,18 @@ export interface ContextFields {
 export function encodeRegionContext(region: RegionContext): Uint8Array {
   const writer = new ProtoWriter(128);
   writeUint64(writer, 1 << 3 | VARINT, region.regionId);
-  const epoch = writer.tag(2, BYTES).fork();
+  const epoch = writer.tag(2, LENGTH_DELIMITED).fork();
   writeUint64(writer, 1 << 3 | VARINT, region.confVer);
   writeUint64(writer, 2 << 3 | VARINT, region.version);
   writer.join(epoch);
-  const peer = writer.tag(3, BYTES).fork();
+  const peer = writer.tag(3, LENGTH_DELIMITED).fork();
   writeUint64(writer, 1 << 3 | VARINT, region.peer.id);
   writeUint64(writer, 2 << 3 | VARINT, region.peer.storeId);
   writeUint32(writer, 3 << 3 | VARINT, PEER_ROLES[region.peer.role]);
   writeBool(writer, 4 << 3 | VARINT, region.peer.isWitness);
   writer.join(peer);
   writeUint32(writer, 21 << 3 | VARINT, region.apiVersion);
-  writeString(writer, 31 << 3 | BYTES, region.keyspaceName);
+  writeString(writer, 31 << 3 | LENGTH_DELIMITED, region.keyspaceName);
   if (region.keyspaceId !== undefined) writer.tag(32, VARINT).varint(region.keyspaceId);
   writeUint64(writer, 35 << 3 | VARINT, region.clusterId);
   return writer.finish();
@@ -120,22 +120,22 @@ export function encodeFields(fields: ContextFields): Uint8Array {
   writeBool(writer, 8 << 3 | VARINT, fields.notFillCache);
   writeBool(writer, 9 << 3 | VARINT, fields.syncLog);
   writeBool(writer, 12 << 3 | VARINT, fields.replicaRead);
-  writePacked(writer, 13 << 3 | BYTES, fields.resolvedLocks);
+  writePacked(writer, 13 << 3 | LENGTH_DELIMITED, fields.resolvedLocks);
   writeUint32(writer, 14 << 3 | VARINT, fields.maxExecutionDurationMs);
   writeUint64(writer, 16 << 3 | VARINT, fields.taskId);
   writeBool(writer, 17 << 3 | VARINT, fields.staleRead);
   const { resourceGroupTag: tag } = fields;
-  if (typeof tag !== "function") writeBytes(writer, 18 << 3 | BYTES, tag);
+  if (typeof tag !== "function") writeBytes(writer, 18 << 3 | LENGTH_DELIMITED, tag);
   writeUint32(writer, 19 << 3 | VARINT, fields.diskFullOpt);
   writeBool(writer, 20 << 3 | VARINT, fields.isRetryRequest);
-  writePacked(writer, 22 << 3 | BYTES, fields.committedLocks);
-  writeString(writer, 24 << 3 | BYTES, fields.requestSource);
+  writePacked(writer, 22 << 3 | LENGTH_DELIMITED, fields.committedLocks);
+  writeString(writer, 24 << 3 | LENGTH_DELIMITED, fields.requestSource);
   writeUint64(writer, 25 << 3 | VARINT, fields.txnSource);
   writeUint32(writer, 27 << 3 | VARINT, fields.busyThresholdMs);
   writeResourceGroup(writer, fields);
   writeUint32(writer, 29 << 3 | VARINT, fields.requestOrigin);
   writeUint64(writer, 33 << 3 | VARINT, fields.bucketsVersion);
-  writeBytes(writer, 36 << 3 | BYTES, fields.traceId);
+  writeBytes(writer, 36 << 3 | LENGTH_DELIMITED, fields.traceId);
   writeUint64(writer, 37 << 3 | VARINT, fields.traceControlFlags);
   return writer.length === 0 ? EMPTY : writer.finish();
 }
@@ -143,9 +143,9 @@ export function encodeFields(fields: ContextFields): Uint8Array {
 function writeResourceGroup(writer: ProtoWriter, fields: ContextFields): void {
   const { resourceGroup: name, resourceGroupPriority, resourceGroupPenalty } = fields;
   if (name === undefined) return;
-  const mark = writer.tag(28, BYTES).fork();
-  writeString(writer, 1 << 3 | BYTES, name);
-  writeBytes(writer, 2 << 3 | BYTES, resourceGroupPenalty);
+  const mark = writer.tag(28, LENGTH_DELIMITED).fork();
+  writeString(writer, 1 << 3 | LENGTH_DELIMITED, name);
+  writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, resourceGroupPenalty);
   writeUint32(writer, 3 << 3 | VARINT, resourceGroupPriority);
   writer.join(mark);
 }

@@ -12,7 +12,7 @@ import type * as bodies from "./bodies.ts";
 import * as descriptor from "./descriptor.ts";
 import type { Descriptor, GeneratedDescriptor } from "./descriptor.ts";
 import * as check from "./guards.ts";
-import * as field from "./keyspace_fields.ts";
+import * as keyFields from "./keyspace_fields.ts";
 import * as raw from "./wire_raw.ts";
 import * as txn from "./wire_txn.ts";
 
@@ -28,7 +28,7 @@ const OBSOLETE_REASON = "only old TiKV versions support this request; GC no long
 export const KvGet: Descriptor<bodies.GetBody, bodies.GetResponse> = define("KvGet", {
   codec: txn.get,
   call: { batchTag: 1, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeKey, decode: field.decodeError },
+  keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeError },
   timestamp: check.readTs,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -42,7 +42,7 @@ export const KvGet: Descriptor<bodies.GetBody, bodies.GetResponse> = define("KvG
 export const KvBatchGet: Descriptor<bodies.BatchGetBody, bodies.BatchGetResponse> = define("KvBatchGet", {
   codec: txn.batchGet,
   call: { batchTag: 7, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodePairsAndError },
+  keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodePairsAndError },
   timestamp: check.readTs,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -53,7 +53,7 @@ export const KvBatchGet: Descriptor<bodies.BatchGetBody, bodies.BatchGetResponse
 export const KvScan: Descriptor<bodies.ScanBody, bodies.ScanResponse> = define("KvScan", {
   codec: txn.scan,
   call: { batchTag: 2, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeScanBounds, decode: field.decodePairsAndError },
+  keys: { mode: "txn", encode: keyFields.encodeScanBounds, decode: keyFields.decodePairsAndError },
   timestamp: check.readTs,
   guard: ({ limit }) => check.boundedLimit(limit),
   cost: { writesData: false, endsLocks: false },
@@ -66,7 +66,7 @@ export const KvBufferBatchGet: GeneratedDescriptor<pb.BufferBatchGetRequest, pb.
     {
       codec: schemas(compact.kvrpcpb_BufferBatchGetRequest, compact.kvrpcpb_BufferBatchGetResponse),
       call: { batchTag: 38, effect: "read", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
-      keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodePairsAndError },
+      keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodePairsAndError },
       timestamp: check.readTs,
       guard: undefined,
       cost: { writesData: false, endsLocks: false },
@@ -77,7 +77,7 @@ export const KvBufferBatchGet: GeneratedDescriptor<pb.BufferBatchGetRequest, pb.
 export const KvPrewrite: Descriptor<bodies.PrewriteBody, bodies.PrewriteResponse> = define("KvPrewrite", {
   codec: txn.prewrite,
   call: { batchTag: 3, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeLockKeys, decode: field.decodeErrors },
+  keys: { mode: "txn", encode: keyFields.encodeLockKeys, decode: keyFields.decodeErrors },
   timestamp: (body) => check.maxTsToValidate([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
   guard: check.validPrewrite,
   cost: { writesData: true, endsLocks: false },
@@ -90,8 +90,8 @@ export const KvCommit: Descriptor<bodies.CommitBody, bodies.CommitResponse> = de
   call: { batchTag: 4, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
     mode: "txn",
-    encode: (body, keys) => field.encodePrimaryKey(field.encodeKeyList(body, keys), keys),
-    decode: field.decodeError,
+    encode: (body, keys) => keyFields.encodePrimaryKey(keyFields.encodeKeyList(body, keys), keys),
+    decode: keyFields.decodeError,
   },
   timestamp: ({ startVersion, commitVersion }) => check.maxTsToValidate([startVersion], [commitVersion]),
   guard: ({ keys }) => check.notEmpty(keys),
@@ -105,8 +105,11 @@ export const KvFlush: GeneratedDescriptor<pb.FlushRequest, pb.FlushResponse> = d
   keys: {
     mode: "txn",
     encode: (body, keys) =>
-      field.encodePrimaryKey({ ...body, mutations: field.encodeEach(body.mutations ?? [], keys) }, keys),
-    decode: field.decodeErrors,
+      keyFields.encodePrimaryKey(
+        { ...body, mutations: keyFields.encodeEach(body.mutations ?? [], keys) },
+        keys,
+      ),
+    decode: keyFields.decodeErrors,
   },
   timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
   guard: ({ mutations, startTs }) => check.validStartTs(startTs) ?? check.validWrites(mutations),
@@ -118,7 +121,7 @@ export const KvFlush: GeneratedDescriptor<pb.FlushRequest, pb.FlushResponse> = d
 export const KvCleanup: GeneratedDescriptor<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
   codec: schemas(compact.kvrpcpb_CleanupRequest, compact.kvrpcpb_CleanupResponse),
   call: { batchTag: 6, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeKey, decode: field.decodeError },
+  keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeError },
   timestamp: ({ startVersion, currentTs }) => check.maxTsToValidate([startVersion, currentTs]),
   guard: ({ startVersion }) => check.validStartTs(startVersion),
   cost: { writesData: false, endsLocks: true },
@@ -130,7 +133,7 @@ export const KvBatchRollback: GeneratedDescriptor<pb.BatchRollbackRequest, pb.Ba
   {
     codec: schemas(compact.kvrpcpb_BatchRollbackRequest, compact.kvrpcpb_BatchRollbackResponse),
     call: { batchTag: 8, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeError },
+    keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeError },
     timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
     guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
     cost: { writesData: false, endsLocks: true },
@@ -144,7 +147,7 @@ export const KvPessimisticLock: Descriptor<bodies.PessimisticLockBody, bodies.Pe
     {
       codec: txn.pessimisticLock,
       call: { batchTag: 23, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-      keys: { mode: "txn", encode: field.encodeLockKeys, decode: field.decodeErrors },
+      keys: { mode: "txn", encode: keyFields.encodeLockKeys, decode: keyFields.decodeErrors },
       timestamp: ({ startVersion, forUpdateTs }) => check.maxTsToValidate([startVersion, forUpdateTs]),
       guard: check.validPessimisticLock,
       cost: { writesData: false, endsLocks: false },
@@ -159,7 +162,7 @@ export const KVPessimisticRollback: GeneratedDescriptor<
 > = define("KVPessimisticRollback", {
   codec: schemas(compact.kvrpcpb_PessimisticRollbackRequest, compact.kvrpcpb_PessimisticRollbackResponse),
   call: { batchTag: 24, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeErrors },
+  keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeErrors },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: true },
@@ -175,7 +178,7 @@ export const KvTxnHeartBeat: GeneratedDescriptor<pb.TxnHeartBeatRequest, pb.TxnH
     keys: {
       mode: "txn",
       encode: (body, keys) => ({ ...body, primaryLock: keys.encodeKey(body.primaryLock ?? EMPTY) }),
-      decode: field.decodeError,
+      decode: keyFields.decodeError,
     },
     timestamp: ({ minCommitTs }) => check.maxTsToValidate([], [minCommitTs]),
     guard: undefined,
@@ -195,10 +198,10 @@ export const KvCheckTxnStatus: GeneratedDescriptor<pb.CheckTxnStatusRequest, pb.
         mode: "txn",
         encode: (body, keys) => ({ ...body, primaryKey: keys.encodeKey(body.primaryKey ?? EMPTY) }),
         decode: (response, keys) =>
-          field.mapOptionalField(
-            field.decodeError(response, keys),
+          keyFields.mapOptionalField(
+            keyFields.decodeError(response, keys),
             "lockInfo",
-            (lock) => field.decodeLock(lock, keys),
+            (lock) => keyFields.decodeLock(lock, keys),
           ),
       },
       timestamp: ({ lockTs, currentTs, callerStartTs }) =>
@@ -216,7 +219,7 @@ export const KvCheckSecondaryLocks: GeneratedDescriptor<
   codec: schemas(compact.kvrpcpb_CheckSecondaryLocksRequest, compact.kvrpcpb_CheckSecondaryLocksResponse),
   // A write, because it can roll back the transaction that it checks.
   call: { batchTag: 33, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeLocksAndError },
+  keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeLocksAndError },
   timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
   guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
   cost: { writesData: false, endsLocks: true },
@@ -226,7 +229,7 @@ export const KvCheckSecondaryLocks: GeneratedDescriptor<
 export const KvScanLock: GeneratedDescriptor<pb.ScanLockRequest, pb.ScanLockResponse> = define("KvScanLock", {
   codec: schemas(compact.kvrpcpb_ScanLockRequest, compact.kvrpcpb_ScanLockResponse),
   call: { batchTag: 9, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeBounds, decode: field.decodeLocksAndError },
+  keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.decodeLocksAndError },
   timestamp: ({ maxVersion }) => check.maxTsToValidate([maxVersion]),
   guard: ({ limit }) => check.boundedLimit(limit),
   cost: { writesData: false, endsLocks: false },
@@ -238,7 +241,7 @@ export const KvResolveLock: GeneratedDescriptor<pb.ResolveLockRequest, pb.Resolv
   {
     codec: schemas(compact.kvrpcpb_ResolveLockRequest, compact.kvrpcpb_ResolveLockResponse),
     call: { batchTag: 10, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.encodeKeyList, decode: field.decodeError },
+    keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeError },
     timestamp: ({ commitVersion, txnInfos = [] }) =>
       check.maxTsToValidate([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
     // TiKV panics on this; see `From<ResolveLockRequest>` in `src/storage/txn/commands/mod.rs`.
@@ -262,7 +265,7 @@ export const KvResolveLock: GeneratedDescriptor<pb.ResolveLockRequest, pb.Resolv
 export const KvGC: GeneratedDescriptor<pb.GCRequest, pb.GCResponse> = define("KvGC", {
   codec: schemas(compact.kvrpcpb_GCRequest, compact.kvrpcpb_GCResponse),
   call: { batchTag: 11, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.identity, decode: field.decodeError },
+  keys: { mode: "txn", encode: keyFields.identity, decode: keyFields.decodeError },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -276,7 +279,7 @@ export const KvDeleteRange: GeneratedDescriptor<pb.DeleteRangeRequest, pb.Delete
   {
     codec: schemas(compact.kvrpcpb_DeleteRangeRequest, compact.kvrpcpb_DeleteRangeResponse),
     call: { batchTag: 12, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.encodeBounds, decode: field.identity },
+    keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -293,7 +296,7 @@ export const KvPrepareFlashbackToVersion: GeneratedDescriptor<
     compact.kvrpcpb_PrepareFlashbackToVersionResponse,
   ),
   call: { batchTag: 36, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeBounds, decode: field.identity },
+  keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.identity },
   timestamp: ({ startTs, version }) => check.maxTsToValidate([startTs, version]),
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -306,7 +309,7 @@ export const KvFlashbackToVersion: GeneratedDescriptor<
 > = define("KvFlashbackToVersion", {
   codec: schemas(compact.kvrpcpb_FlashbackToVersionRequest, compact.kvrpcpb_FlashbackToVersionResponse),
   call: { batchTag: 35, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "txn", encode: field.encodeBounds, decode: field.identity },
+  keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.identity },
   timestamp: ({ startTs, commitTs, version }) => check.maxTsToValidate([startTs, commitTs, version]),
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -316,7 +319,7 @@ export const KvFlashbackToVersion: GeneratedDescriptor<
 export const RawGet: Descriptor<bodies.RawGetBody, bodies.RawGetResponse> = define("RawGet", {
   codec: raw.rawGet,
   call: { batchTag: 13, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
+  keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -328,7 +331,7 @@ export const RawBatchGet: Descriptor<bodies.RawBatchGetBody, bodies.RawBatchGetR
   {
     codec: raw.rawBatchGet,
     call: { batchTag: 14, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.encodeKeyList, decode: field.pairs },
+    keys: { mode: "raw", encode: keyFields.encodeKeyList, decode: keyFields.pairs },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -339,7 +342,7 @@ export const RawBatchGet: Descriptor<bodies.RawBatchGetBody, bodies.RawBatchGetR
 export const RawPut: Descriptor<bodies.RawPutBody, bodies.RawResponse> = define("RawPut", {
   codec: raw.rawPut,
   call: { batchTag: 15, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
+  keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
@@ -355,8 +358,8 @@ export const RawBatchPut: Descriptor<bodies.RawBatchPutBody, bodies.RawResponse>
   call: { batchTag: 16, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
     mode: "raw",
-    encode: (body, keys) => ({ ...body, pairs: field.encodeEach(body.pairs, keys) }),
-    decode: field.identity,
+    encode: (body, keys) => ({ ...body, pairs: keyFields.encodeEach(body.pairs, keys) }),
+    decode: keyFields.identity,
   },
   timestamp: undefined,
   guard: ({ pairs, forCas }) => forCas === true ? check.notEmpty(pairs) : undefined,
@@ -367,7 +370,7 @@ export const RawBatchPut: Descriptor<bodies.RawBatchPutBody, bodies.RawResponse>
 export const RawDelete: Descriptor<bodies.RawDeleteBody, bodies.RawResponse> = define("RawDelete", {
   codec: raw.rawDelete,
   call: { batchTag: 17, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
+  keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: true, endsLocks: false },
@@ -379,7 +382,7 @@ export const RawBatchDelete: Descriptor<bodies.RawBatchDeleteBody, bodies.RawRes
   {
     codec: raw.rawBatchDelete,
     call: { batchTag: 18, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.encodeKeyList, decode: field.identity },
+    keys: { mode: "raw", encode: keyFields.encodeKeyList, decode: keyFields.identity },
     timestamp: undefined,
     guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
     cost: { writesData: true, endsLocks: false },
@@ -390,7 +393,7 @@ export const RawBatchDelete: Descriptor<bodies.RawBatchDeleteBody, bodies.RawRes
 export const RawScan: Descriptor<bodies.RawScanBody, bodies.RawScanResponse> = define("RawScan", {
   codec: raw.rawScan,
   call: { batchTag: 19, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "raw", encode: field.encodeScanBounds, decode: field.kvs },
+  keys: { mode: "raw", encode: keyFields.encodeScanBounds, decode: keyFields.kvs },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -402,7 +405,7 @@ export const RawBatchScan: GeneratedDescriptor<pb.RawBatchScanRequest, pb.RawBat
   {
     codec: schemas(compact.kvrpcpb_RawBatchScanRequest, compact.kvrpcpb_RawBatchScanResponse),
     call: { batchTag: 21, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.encodeRanges, decode: field.kvs },
+    keys: { mode: "raw", encode: keyFields.encodeRanges, decode: keyFields.kvs },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -416,7 +419,7 @@ export const RawDeleteRange: GeneratedDescriptor<pb.RawDeleteRangeRequest, pb.Ra
     {
       codec: schemas(compact.kvrpcpb_RawDeleteRangeRequest, compact.kvrpcpb_RawDeleteRangeResponse),
       call: { batchTag: 20, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-      keys: { mode: "raw", encode: field.encodeBounds, decode: field.identity },
+      keys: { mode: "raw", encode: keyFields.encodeBounds, decode: keyFields.identity },
       timestamp: undefined,
       guard: undefined,
       cost: { writesData: false, endsLocks: false },
@@ -429,7 +432,7 @@ export const RawGetKeyTTL: GeneratedDescriptor<pb.RawGetKeyTTLRequest, pb.RawGet
   {
     codec: schemas(compact.kvrpcpb_RawGetKeyTTLRequest, compact.kvrpcpb_RawGetKeyTTLResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
+    keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
     timestamp: undefined,
     guard: (_, apiVersion) => check.ttlSupported(apiVersion),
     cost: { writesData: false, endsLocks: false },
@@ -444,7 +447,7 @@ export const RawCompareAndSwap: GeneratedDescriptor<pb.RawCASRequest, pb.RawCASR
     codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
     // Not idempotent: a retry would see the value that the first attempt wrote, and report a mismatch.
     call: { batchTag: undefined, effect: "write-once", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.encodeKey, decode: field.identity },
+    keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: true, endsLocks: false },
@@ -461,7 +464,7 @@ export const RawChecksum: GeneratedDescriptor<pb.RawChecksumRequest, pb.RawCheck
   {
     codec: schemas(compact.kvrpcpb_RawChecksumRequest, compact.kvrpcpb_RawChecksumResponse),
     call: { batchTag: undefined, effect: "read", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "raw", encode: field.encodeRanges, decode: field.identity },
+    keys: { mode: "raw", encode: keyFields.encodeRanges, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -476,7 +479,7 @@ export const RawCoprocessor: GeneratedDescriptor<pb.RawCoprocessorRequest, pb.Ra
       codec: schemas(compact.kvrpcpb_RawCoprocessorRequest, compact.kvrpcpb_RawCoprocessorResponse),
       // A plugin may write and may run for a long time, so assume both.
       call: { batchTag: 34, effect: "write-once", isLong: true, needs: capability.TIKV_BASELINE },
-      keys: { mode: "raw", encode: field.encodeRanges, decode: field.identity },
+      keys: { mode: "raw", encode: keyFields.encodeRanges, decode: keyFields.identity },
       timestamp: undefined,
       guard: undefined,
       cost: { writesData: false, endsLocks: false },
@@ -490,7 +493,11 @@ export const Coprocessor: GeneratedDescriptor<coprocessor.Request, coprocessor.R
   {
     codec: schemas(compact.coprocessor_Request, compact.coprocessor_Response),
     call: { batchTag: 22, effect: "replica-read", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.encodeCoprocessorRequest, decode: field.decodeCoprocessorResponse },
+    keys: {
+      mode: "txn",
+      encode: keyFields.encodeCoprocessorRequest,
+      decode: keyFields.decodeCoprocessorResponse,
+    },
     // If `startTs` is unset, TiKV uses the timestamp inside `data`, which is opaque to this client.
     timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
     guard: undefined,
@@ -505,7 +512,7 @@ export const SplitRegion: GeneratedDescriptor<pb.SplitRegionRequest, pb.SplitReg
   {
     codec: schemas(compact.kvrpcpb_SplitRegionRequest, compact.kvrpcpb_SplitRegionResponse),
     call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.encodeSplitRequest, decode: field.decodeSplitResponse },
+    keys: { mode: "any", encode: keyFields.encodeSplitRequest, decode: keyFields.decodeSplitResponse },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -519,7 +526,7 @@ export const MvccGetByKey: GeneratedDescriptor<pb.MvccGetByKeyRequest, pb.MvccGe
   {
     codec: schemas(compact.kvrpcpb_MvccGetByKeyRequest, compact.kvrpcpb_MvccGetByKeyResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "txn", encode: field.encodeKey, decode: field.decodeMvccResponse },
+    keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeMvccResponse },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -535,8 +542,9 @@ export const MvccGetByStartTs: GeneratedDescriptor<pb.MvccGetByStartTsRequest, p
       call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
       keys: {
         mode: "txn",
-        encode: field.identity,
-        decode: (response, keys) => field.withDecodedKey(field.decodeMvccResponse(response, keys), keys),
+        encode: keyFields.identity,
+        decode: (response, keys) =>
+          keyFields.withDecodedKey(keyFields.decodeMvccResponse(response, keys), keys),
       },
       timestamp: undefined,
       guard: undefined,
@@ -551,7 +559,7 @@ export const UnsafeDestroyRange: GeneratedDescriptor<
 > = define("UnsafeDestroyRange", {
   codec: schemas(compact.kvrpcpb_UnsafeDestroyRangeRequest, compact.kvrpcpb_UnsafeDestroyRangeResponse),
   call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  keys: { mode: "any", encode: field.encodeBounds, decode: field.identity },
+  keys: { mode: "any", encode: keyFields.encodeBounds, decode: keyFields.identity },
   timestamp: undefined,
   // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts that both bounds are set.
   guard: ({ startKey = EMPTY, endKey = EMPTY }) =>
@@ -569,8 +577,8 @@ export const GetStoreSafeTS: GeneratedDescriptor<pb.StoreSafeTSRequest, pb.Store
     keys: {
       mode: "any",
       encode: (body, keys) =>
-        field.mapOptionalField(body, "keyRange", (range) => field.encodeBounds(range, keys)),
-      decode: field.identity,
+        keyFields.mapOptionalField(body, "keyRange", (range) => keyFields.encodeBounds(range, keys)),
+      decode: keyFields.identity,
     },
     timestamp: undefined,
     guard: undefined,
@@ -586,7 +594,7 @@ export const GetLockWaitInfo: GeneratedDescriptor<pb.GetLockWaitInfoRequest, pb.
     {
       codec: schemas(compact.kvrpcpb_GetLockWaitInfoRequest, compact.kvrpcpb_GetLockWaitInfoResponse),
       call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-      keys: { mode: "any", encode: field.identity, decode: field.decodeKeyspaceWaits },
+      keys: { mode: "any", encode: keyFields.identity, decode: keyFields.decodeKeyspaceWaits },
       timestamp: undefined,
       guard: undefined,
       cost: { writesData: false, endsLocks: false },
@@ -602,7 +610,7 @@ export const GetHealthFeedback: GeneratedDescriptor<
   {
     codec: schemas(compact.kvrpcpb_GetHealthFeedbackRequest, compact.kvrpcpb_GetHealthFeedbackResponse),
     call: { batchTag: 39, effect: "read", isLong: false, needs: capability.HEALTH_FEEDBACK },
-    keys: { mode: "any", encode: field.identity, decode: field.identity },
+    keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -616,7 +624,7 @@ export const BroadcastTxnStatus: GeneratedDescriptor<
 > = define("BroadcastTxnStatus", {
   codec: schemas(compact.kvrpcpb_BroadcastTxnStatusRequest, compact.kvrpcpb_BroadcastTxnStatusResponse),
   call: { batchTag: 40, effect: "write", isLong: false, needs: capability.STATUS_BROADCAST },
-  keys: { mode: "any", encode: field.identity, decode: field.identity },
+  keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   // TiKV asserts this; see `update_txn_status_cache` in `src/storage/mod.rs`.
   guard: ({ txnStatus = [] }) =>
@@ -635,7 +643,7 @@ export const RegisterLockObserver: GeneratedDescriptor<
 > = define("RegisterLockObserver", {
   codec: schemas(compact.kvrpcpb_RegisterLockObserverRequest, compact.kvrpcpb_RegisterLockObserverResponse),
   call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "any", encode: field.identity, decode: field.identity },
+  keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -651,7 +659,7 @@ export const CheckLockObserver: GeneratedDescriptor<
   {
     codec: schemas(compact.kvrpcpb_CheckLockObserverRequest, compact.kvrpcpb_CheckLockObserverResponse),
     call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-    keys: { mode: "any", encode: field.identity, decode: field.decodeKeyspaceLocks },
+    keys: { mode: "any", encode: keyFields.identity, decode: keyFields.decodeKeyspaceLocks },
     timestamp: undefined,
     guard: undefined,
     cost: { writesData: false, endsLocks: false },
@@ -666,7 +674,7 @@ export const RemoveLockObserver: GeneratedDescriptor<
 > = define("RemoveLockObserver", {
   codec: schemas(compact.kvrpcpb_RemoveLockObserverRequest, compact.kvrpcpb_RemoveLockObserverResponse),
   call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
-  keys: { mode: "any", encode: field.identity, decode: field.identity },
+  keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -683,7 +691,7 @@ export const PhysicalScanLock: GeneratedDescriptor<pb.PhysicalScanLockRequest, p
       keys: {
         mode: "any",
         encode: (body, keys) => ({ ...body, startKey: keys.encodeKey(body.startKey ?? EMPTY) }),
-        decode: field.decodeKeyspaceLocks,
+        decode: keyFields.decodeKeyspaceLocks,
       },
       timestamp: undefined,
       guard: undefined,
@@ -697,7 +705,7 @@ export const Compact: GeneratedDescriptor<pb.CompactRequest, pb.CompactResponse>
   codec: schemas(compact.kvrpcpb_CompactRequest, compact.kvrpcpb_CompactResponse),
   call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
   // The start key comes from an earlier response, so it is not encoded again.
-  keys: { mode: "any", encode: field.identity, decode: field.identity },
+  keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
   cost: { writesData: false, endsLocks: false },
@@ -711,7 +719,7 @@ export const Empty: GeneratedDescriptor<tikv.BatchCommandsEmptyRequest, tikv.Bat
     {
       codec: schemas(compact.tikvpb_BatchCommandsEmptyRequest, compact.tikvpb_BatchCommandsEmptyResponse),
       call: { batchTag: 255, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
-      keys: { mode: "any", encode: field.identity, decode: field.identity },
+      keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
       timestamp: undefined,
       guard: undefined,
       cost: { writesData: false, endsLocks: false },

@@ -47,7 +47,7 @@ type FieldPath = readonly [message: number, field: number];
 
 function readNestedVarint(bytes: Uint8Array, path: FieldPath): number {
   const reader = new ProtoReader(bytes);
-  if (!seek(reader, path[0] << 3 | BYTES)) return 0;
+  if (!seek(reader, path[0] << 3 | LENGTH_DELIMITED)) return 0;
   reader.enter();
   return seek(reader, path[1] << 3 | VARINT) ? reader.varintNumber() : 0;
 }
@@ -62,7 +62,7 @@ function seek(reader: ProtoReader, targetTag: number): boolean {
 }
 
 const VARINT = 0;
-const BYTES = 2;
+const LENGTH_DELIMITED = 2;
 /** The total RPC time and KV read time fields, in `time_detail_v2` and in the older `time_detail`. */
 const TOTAL_NS: FieldPath = [4, 5];
 const LEGACY_TOTAL_NS: FieldPath = [1, 4];

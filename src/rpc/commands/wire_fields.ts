@@ -21,7 +21,7 @@ import type {
 import type { MessageCodec } from "./descriptor.ts";
 
 export const VARINT = 0;
-export const BYTES = 2;
+export const LENGTH_DELIMITED = 2;
 
 interface PairTypes {
   pair: DecodedKvPair;
@@ -102,8 +102,8 @@ function bytesSize(bytes: Uint8Array): number {
 export function writePairs(writer: ProtoWriter, tag: number, pairs: readonly KvPairBody[]): void {
   for (const { key, value } of pairs) {
     writer.varint(tag).varint(bytesSize(key) + bytesSize(value));
-    writeBytes(writer, 2 << 3 | BYTES, key);
-    writeBytes(writer, 3 << 3 | BYTES, value);
+    writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, key);
+    writeBytes(writer, 3 << 3 | LENGTH_DELIMITED, value);
   }
 }
 
@@ -112,8 +112,8 @@ export function writeMutations(writer: ProtoWriter, tag: number, mutations: read
   for (const { op, key, value = EMPTY, assertion } of mutations) {
     const mark = writer.varint(tag).fork(8 + key.length + value.length);
     writeEnum(writer, 1 << 3 | VARINT, op);
-    writeBytes(writer, 2 << 3 | BYTES, key);
-    writeBytes(writer, 3 << 3 | BYTES, value);
+    writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, key);
+    writeBytes(writer, 3 << 3 | LENGTH_DELIMITED, value);
     writeEnum(writer, 4 << 3 | VARINT, assertion);
     writer.join(mark);
   }
@@ -132,10 +132,10 @@ export function readPair<S extends keyof PairTypes>(reader: ProtoReader, pairTyp
   let commitTs = 0n;
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (2 << 3 | BYTES)) key = reader.sharedBytes();
-    else if (tag === (3 << 3 | BYTES)) value = reader.sharedBytes();
+    if (tag === (2 << 3 | LENGTH_DELIMITED)) key = reader.sharedBytes();
+    else if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.sharedBytes();
     else if (tag === (4 << 3 | VARINT)) commitTs = reader.varint64();
-    else if (tag === (1 << 3 | BYTES)) error = readKeyError(reader);
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
   }
   reader.leave(outerEnd);
@@ -154,9 +154,9 @@ export function readPairs<S extends keyof PairTypes>(
   reader.startSharing();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader, pairType));
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (3 << 3 | BYTES)) error = readKeyError(reader);
+    if (tag === (2 << 3 | LENGTH_DELIMITED)) pairs.push(readPair(reader, pairType));
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
+    else if (tag === (3 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
   }
   return { regionError, pairs, error };

@@ -9,8 +9,8 @@ import type { ProtoWriter } from "../../bytes/writer.ts";
 import type * as bodies from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
-  BYTES,
   handWrittenCodec,
+  LENGTH_DELIMITED,
   readKvs,
   readPairs,
   readRegionError,
@@ -27,8 +27,8 @@ import {
 
 export const rawGet: MessageCodec<bodies.RawGetBody, bodies.RawGetResponse> = handWrittenCodec(
   (writer, body) => {
-    writeBytes(writer, 2 << 3 | BYTES, body.key);
-    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.key);
+    writeString(writer, 3 << 3 | LENGTH_DELIMITED, body.cf);
   },
   readRawGet,
 );
@@ -39,9 +39,9 @@ export const rawPut: MessageCodec<bodies.RawPutBody, bodies.RawResponse> = handW
 );
 
 function writePut(writer: ProtoWriter, body: bodies.RawPutBody): void {
-  writeBytes(writer, 2 << 3 | BYTES, body.key);
-  writeBytes(writer, 3 << 3 | BYTES, body.value);
-  writeString(writer, 4 << 3 | BYTES, body.cf);
+  writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.key);
+  writeBytes(writer, 3 << 3 | LENGTH_DELIMITED, body.value);
+  writeString(writer, 4 << 3 | LENGTH_DELIMITED, body.cf);
   writeUint64(writer, 5 << 3 | VARINT, body.ttl);
   writeBool(writer, 6 << 3 | VARINT, body.forCas);
 }
@@ -56,15 +56,15 @@ export function encodeLargePut(body: bodies.RawPutBody): Chunks | undefined {
 const putPrefixCodec: MessageCodec<bodies.RawPutBody, bodies.RawResponse> = handWrittenCodec(
   (writer, body) => {
     writePut(writer, { ...body, value: EMPTY });
-    writer.varint(3 << 3 | BYTES).varint(body.value?.length ?? 0);
+    writer.varint(3 << 3 | LENGTH_DELIMITED).varint(body.value?.length ?? 0);
   },
   readRawResponse,
 );
 
 export const rawDelete: MessageCodec<bodies.RawDeleteBody, bodies.RawResponse> = handWrittenCodec(
   (writer, body) => {
-    writeBytes(writer, 2 << 3 | BYTES, body.key);
-    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.key);
+    writeString(writer, 3 << 3 | LENGTH_DELIMITED, body.cf);
     writeBool(writer, 4 << 3 | VARINT, body.forCas);
   },
   readRawResponse,
@@ -72,8 +72,8 @@ export const rawDelete: MessageCodec<bodies.RawDeleteBody, bodies.RawResponse> =
 
 export const rawBatchGet: MessageCodec<bodies.RawBatchGetBody, bodies.RawBatchGetResponse> = handWrittenCodec(
   (writer, body) => {
-    writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
-    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writeRepeatedBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.keys);
+    writeString(writer, 3 << 3 | LENGTH_DELIMITED, body.cf);
   },
   (reader) => {
     const { regionError, pairs } = readPairs(reader, "pair");
@@ -83,19 +83,19 @@ export const rawBatchGet: MessageCodec<bodies.RawBatchGetBody, bodies.RawBatchGe
 
 export const rawBatchPut: MessageCodec<bodies.RawBatchPutBody, bodies.RawResponse> = handWrittenCodec(
   (writer, body) => {
-    writePairs(writer, 2 << 3 | BYTES, body.pairs);
-    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writePairs(writer, 2 << 3 | LENGTH_DELIMITED, body.pairs);
+    writeString(writer, 3 << 3 | LENGTH_DELIMITED, body.cf);
     writeUint64(writer, 4 << 3 | VARINT, body.ttl);
     writeBool(writer, 5 << 3 | VARINT, body.forCas);
-    writePacked(writer, 6 << 3 | BYTES, body.ttls);
+    writePacked(writer, 6 << 3 | LENGTH_DELIMITED, body.ttls);
   },
   readRawResponse,
 );
 
 export const rawBatchDelete: MessageCodec<bodies.RawBatchDeleteBody, bodies.RawResponse> = handWrittenCodec(
   (writer, body) => {
-    writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
-    writeString(writer, 3 << 3 | BYTES, body.cf);
+    writeRepeatedBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.keys);
+    writeString(writer, 3 << 3 | LENGTH_DELIMITED, body.cf);
     writeBool(writer, 4 << 3 | VARINT, body.forCas);
   },
   readRawResponse,
@@ -103,12 +103,12 @@ export const rawBatchDelete: MessageCodec<bodies.RawBatchDeleteBody, bodies.RawR
 
 export const rawScan: MessageCodec<bodies.RawScanBody, bodies.RawScanResponse> = handWrittenCodec(
   (writer, body) => {
-    writeBytes(writer, 2 << 3 | BYTES, body.startKey);
+    writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.startKey);
     writeUint32(writer, 3 << 3 | VARINT, body.limit);
     writeBool(writer, 4 << 3 | VARINT, body.keyOnly);
-    writeString(writer, 5 << 3 | BYTES, body.cf);
+    writeString(writer, 5 << 3 | LENGTH_DELIMITED, body.cf);
     writeBool(writer, 6 << 3 | VARINT, body.reverse);
-    writeBytes(writer, 7 << 3 | BYTES, body.endKey);
+    writeBytes(writer, 7 << 3 | LENGTH_DELIMITED, body.endKey);
   },
   (reader) => readKvs(reader, "pair"),
 );
@@ -121,10 +121,10 @@ function readRawGet(reader: ProtoReader): bodies.RawGetResponse {
   let notFound = false;
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (3 << 3 | BYTES)) value = reader.ownBytes();
+    if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.ownBytes();
     else if (tag === (4 << 3 | VARINT)) notFound = reader.bool();
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (2 << 3 | BYTES)) error = reader.string();
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = reader.string();
     else reader.skip(tag);
   }
   return { regionError, error, value, notFound };
@@ -136,8 +136,8 @@ function readRawResponse(reader: ProtoReader): bodies.RawResponse {
   let error = "";
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (2 << 3 | BYTES)) error = reader.string();
+    if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = reader.string();
     else reader.skip(tag);
   }
   return { regionError, error };

@@ -10,8 +10,8 @@ import type { ProtoWriter } from "../../bytes/writer.ts";
 import type * as bodies from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
-  BYTES,
   handWrittenCodec,
+  LENGTH_DELIMITED,
   readKeyError,
   readPair,
   readPairs,
@@ -29,14 +29,14 @@ import {
 import type { LockKeyResult, PessimisticLockResponse } from "./bodies.ts";
 
 export const get: MessageCodec<bodies.GetBody, bodies.GetResponse> = handWrittenCodec((writer, body) => {
-  writeBytes(writer, 2 << 3 | BYTES, body.key);
+  writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.key);
   writeUint64(writer, 3 << 3 | VARINT, body.version);
   writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
 }, readGet);
 
 export const batchGet: MessageCodec<bodies.BatchGetBody, bodies.BatchGetResponse> = handWrittenCodec(
   (writer, body) => {
-    writeRepeatedBytes(writer, 2 << 3 | BYTES, body.keys);
+    writeRepeatedBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.keys);
     writeUint64(writer, 3 << 3 | VARINT, body.version);
     writeBool(writer, 4 << 3 | VARINT, body.needCommitTs);
   },
@@ -44,12 +44,12 @@ export const batchGet: MessageCodec<bodies.BatchGetBody, bodies.BatchGetResponse
 );
 
 export const scan: MessageCodec<bodies.ScanBody, bodies.ScanResponse> = handWrittenCodec((writer, body) => {
-  writeBytes(writer, 2 << 3 | BYTES, body.startKey);
+  writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, body.startKey);
   writeUint32(writer, 3 << 3 | VARINT, body.limit);
   writeUint64(writer, 4 << 3 | VARINT, body.version);
   writeBool(writer, 5 << 3 | VARINT, body.keyOnly);
   writeBool(writer, 6 << 3 | VARINT, body.reverse);
-  writeBytes(writer, 7 << 3 | BYTES, body.endKey);
+  writeBytes(writer, 7 << 3 | LENGTH_DELIMITED, body.endKey);
   writeUint32(writer, 8 << 3 | VARINT, body.sampleStep);
 }, (reader) => readPairs(reader, "pair"));
 
@@ -61,10 +61,10 @@ export const prewrite: MessageCodec<bodies.PrewriteBody, bodies.PrewriteResponse
 export const commit: MessageCodec<bodies.CommitBody, bodies.CommitResponse> = handWrittenCodec(
   (writer, body) => {
     writeUint64(writer, 2 << 3 | VARINT, body.startVersion);
-    writeRepeatedBytes(writer, 3 << 3 | BYTES, body.keys);
+    writeRepeatedBytes(writer, 3 << 3 | LENGTH_DELIMITED, body.keys);
     writeUint64(writer, 4 << 3 | VARINT, body.commitVersion);
     writeEnum(writer, 6 << 3 | VARINT, body.commitRole);
-    writeBytes(writer, 7 << 3 | BYTES, body.primaryKey);
+    writeBytes(writer, 7 << 3 | LENGTH_DELIMITED, body.primaryKey);
     writeBool(writer, 8 << 3 | VARINT, body.useAsyncCommit);
     writeBool(writer, 100 << 3 | VARINT, body.isTxnFile);
   },
@@ -78,14 +78,14 @@ export const pessimisticLock: MessageCodec<bodies.PessimisticLockBody, bodies.Pe
   );
 
 function writePrewrite(writer: ProtoWriter, body: bodies.PrewriteBody): void {
-  writeMutations(writer, 2 << 3 | BYTES, body.mutations);
-  writeBytes(writer, 3 << 3 | BYTES, body.primaryLock);
+  writeMutations(writer, 2 << 3 | LENGTH_DELIMITED, body.mutations);
+  writeBytes(writer, 3 << 3 | LENGTH_DELIMITED, body.primaryLock);
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
   writeUint64(writer, 5 << 3 | VARINT, body.lockTtl);
   writeBool(writer, 6 << 3 | VARINT, body.skipConstraintCheck);
   const { pessimisticActions = [], forUpdateTsConstraints = [] } = body;
   if (pessimisticActions.length > 0) {
-    const mark = writer.varint(7 << 3 | BYTES).fork(pessimisticActions.length);
+    const mark = writer.varint(7 << 3 | LENGTH_DELIMITED).fork(pessimisticActions.length);
     for (const action of pessimisticActions) writer.int32(action);
     writer.join(mark);
   }
@@ -93,22 +93,22 @@ function writePrewrite(writer: ProtoWriter, body: bodies.PrewriteBody): void {
   writeUint64(writer, 9 << 3 | VARINT, body.forUpdateTs);
   writeUint64(writer, 10 << 3 | VARINT, body.minCommitTs);
   writeBool(writer, 11 << 3 | VARINT, body.useAsyncCommit);
-  writeRepeatedBytes(writer, 12 << 3 | BYTES, body.secondaries);
+  writeRepeatedBytes(writer, 12 << 3 | LENGTH_DELIMITED, body.secondaries);
   writeBool(writer, 13 << 3 | VARINT, body.tryOnePc);
   writeUint64(writer, 14 << 3 | VARINT, body.maxCommitTs);
   writeEnum(writer, 15 << 3 | VARINT, body.assertionLevel);
   for (const { index, expectedForUpdateTs } of forUpdateTsConstraints) {
-    const mark = writer.varint(16 << 3 | BYTES).fork();
+    const mark = writer.varint(16 << 3 | LENGTH_DELIMITED).fork();
     writeUint32(writer, 1 << 3 | VARINT, index);
     writeUint64(writer, 2 << 3 | VARINT, expectedForUpdateTs);
     writer.join(mark);
   }
-  writePacked(writer, 100 << 3 | BYTES, body.txnFileChunks);
+  writePacked(writer, 100 << 3 | LENGTH_DELIMITED, body.txnFileChunks);
 }
 
 function writePessimisticLock(writer: ProtoWriter, body: bodies.PessimisticLockBody): void {
-  writeMutations(writer, 2 << 3 | BYTES, body.mutations);
-  writeBytes(writer, 3 << 3 | BYTES, body.primaryLock);
+  writeMutations(writer, 2 << 3 | LENGTH_DELIMITED, body.mutations);
+  writeBytes(writer, 3 << 3 | LENGTH_DELIMITED, body.primaryLock);
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
   writeUint64(writer, 5 << 3 | VARINT, body.lockTtl);
   writeUint64(writer, 6 << 3 | VARINT, body.forUpdateTs);
@@ -134,12 +134,12 @@ function readGet(reader: ProtoReader): bodies.GetResponse {
   let commitTs = 0n;
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (3 << 3 | BYTES)) value = reader.ownBytes();
+    if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.ownBytes();
     else if (tag === (4 << 3 | VARINT)) notFound = reader.bool();
-    else if (tag === (6 << 3 | BYTES)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (6 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
     else if (tag === (7 << 3 | VARINT)) commitTs = reader.varint64();
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (2 << 3 | BYTES)) error = readKeyError(reader);
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
   }
   return { regionError, error, value, notFound, execDetailsV2Bytes, commitTs };
@@ -154,10 +154,10 @@ function readBatchGet(reader: ProtoReader): bodies.BatchGetResponse {
   reader.startSharing();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (2 << 3 | BYTES)) pairs.push(readPair(reader, "pair"));
-    else if (tag === (4 << 3 | BYTES)) execDetailsV2Bytes = reader.ownBytes();
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (5 << 3 | BYTES)) error = readKeyError(reader);
+    if (tag === (2 << 3 | LENGTH_DELIMITED)) pairs.push(readPair(reader, "pair"));
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
+    else if (tag === (5 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
   }
   return { regionError, pairs, execDetailsV2Bytes, error };
@@ -174,9 +174,9 @@ function readPrewrite(reader: ProtoReader): bodies.PrewriteResponse {
     const tag = reader.tag();
     if (tag === (3 << 3 | VARINT)) minCommitTs = reader.varint64();
     else if (tag === (4 << 3 | VARINT)) onePcCommitTs = reader.varint64();
-    else if (tag === (5 << 3 | BYTES)) execDetailsV2Bytes = reader.ownBytes();
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (2 << 3 | BYTES)) errors.push(readKeyError(reader));
+    else if (tag === (5 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) errors.push(readKeyError(reader));
     else reader.skip(tag);
   }
   return { regionError, errors, minCommitTs, onePcCommitTs, execDetailsV2Bytes };
@@ -191,9 +191,9 @@ function readCommit(reader: ProtoReader): bodies.CommitResponse {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (3 << 3 | VARINT)) commitVersion = reader.varint64();
-    else if (tag === (4 << 3 | BYTES)) execDetailsV2Bytes = reader.ownBytes();
-    else if (tag === (1 << 3 | BYTES)) regionError = readRegionError(reader);
-    else if (tag === (2 << 3 | BYTES)) error = readKeyError(reader);
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
   }
   return { regionError, error, commitVersion, execDetailsV2Bytes };
@@ -216,15 +216,15 @@ function readPessimisticLock(reader: ProtoReader): PessimisticLockResponse {
   };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (8 << 3 | BYTES)) response.results.push(readKeyResult(reader));
-    else if (tag === (5 << 3 | BYTES)) response.values.push(reader.ownBytes());
-    else if (tag === (6 << 3 | BYTES)) readPackedBools(reader, response.notFounds);
+    if (tag === (8 << 3 | LENGTH_DELIMITED)) response.results.push(readKeyResult(reader));
+    else if (tag === (5 << 3 | LENGTH_DELIMITED)) response.values.push(reader.ownBytes());
+    else if (tag === (6 << 3 | LENGTH_DELIMITED)) readPackedBools(reader, response.notFounds);
     else if (tag === (6 << 3 | VARINT)) response.notFounds.push(reader.bool());
-    else if (tag === (7 << 3 | BYTES)) response.execDetailsV2Bytes = reader.ownBytes();
-    else if (tag === (1 << 3 | BYTES)) response.regionError = readRegionError(reader);
-    else if (tag === (2 << 3 | BYTES)) response.errors.push(readKeyError(reader));
+    else if (tag === (7 << 3 | LENGTH_DELIMITED)) response.execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (1 << 3 | LENGTH_DELIMITED)) response.regionError = readRegionError(reader);
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) response.errors.push(readKeyError(reader));
     else if (tag === (3 << 3 | VARINT)) response.commitTs = reader.varint64();
-    else if (tag === (4 << 3 | BYTES)) response.value = reader.ownBytes();
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) response.value = reader.ownBytes();
     else reader.skip(tag);
   }
   return response;
@@ -247,7 +247,7 @@ function readKeyResult(reader: ProtoReader): LockKeyResult {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (1 << 3 | VARINT)) type = (reader.varint32() | 0) as PessimisticLockKeyResultType;
-    else if (tag === (2 << 3 | BYTES)) value = reader.ownBytes();
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) value = reader.ownBytes();
     else if (tag === (3 << 3 | VARINT)) existence = reader.bool();
     else if (tag === (4 << 3 | VARINT)) lockedWithConflictTs = reader.varint64();
     else if (tag === (11 << 3 | VARINT)) skipResolvingLock = reader.bool();

@@ -123,9 +123,9 @@ class DialAttempt implements PendingDial {
     this.#stage = "settings";
     const scheme = credentials === undefined ? "http" : "https";
     coalesceFrames(socket);
-    let link: SessionHandle;
+    let handle: SessionHandle;
     try {
-      link = this.#config.factory(`${scheme}://${this.#config.address}`, {
+      handle = this.#config.factory(`${scheme}://${this.#config.address}`, {
         createConnection: () => socket,
         // The stream window must equal the connection window. Bun uses the connection window size for streams
         // too, so it never replenishes a smaller stream window.
@@ -138,7 +138,7 @@ class DialAttempt implements PendingDial {
     } catch (error) {
       return this.#fail(toSessionError(error));
     }
-    this.#handle = link;
+    this.#handle = handle;
     const listen = (h2: ClientHttp2Session): void => {
       h2.on("error", (error) => this.#onClosed(error, target, credentials));
       h2.on("close", () => this.#onClosed(undefined, target, credentials));
@@ -146,11 +146,11 @@ class DialAttempt implements PendingDial {
         if (this.#stage !== "settings") return;
         if (!h2.destroyed) h2.setLocalWindowSize(this.#config.limits.windowBytes);
         this.#stage = "connected";
-        this.#listener.onConnected({ h2, opener: link, socket });
+        this.#listener.onConnected({ h2, opener: handle, socket });
       });
     };
-    if (!isPromise(link.session)) listen(link.session);
-    else link.session.then(listen, (error) => this.#onClosed(error, target, credentials));
+    if (!isPromise(handle.session)) listen(handle.session);
+    else handle.session.then(listen, (error) => this.#onClosed(error, target, credentials));
   }
 
   /** Handles the end of the socket or the session, with or without an error. */

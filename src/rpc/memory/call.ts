@@ -33,8 +33,8 @@ export interface CallTarget {
   readonly connectionCalls: Set<MemoryCall>;
 }
 
-type ToServer = Uint8Array | "open" | "end" | "cancel";
-type ToClient = Uint8Array | { readonly status: ServerStatus };
+type ServerBoundItem = Uint8Array | "open" | "end" | "cancel";
+type ClientBoundItem = Uint8Array | { readonly status: ServerStatus };
 
 const NO_METADATA: Metadata = Object.freeze({});
 
@@ -44,8 +44,8 @@ export class MemoryCall implements WireStream {
   readonly #link: CallNetwork;
   readonly #handlers: StreamHandlers;
   readonly #options: WireOptions;
-  readonly #toServer: Pipe<ToServer>;
-  readonly #toClient: Pipe<ToClient>;
+  readonly #toServer: Pipe<ServerBoundItem>;
+  readonly #toClient: Pipe<ClientBoundItem>;
   readonly #stopDeadline: () => void;
   readonly #server: MemoryServerCall;
   #hasSent = false;
@@ -61,8 +61,8 @@ export class MemoryCall implements WireStream {
     this.#link = link;
     this.#handlers = handlers;
     this.#options = options;
-    this.#toServer = new Pipe<ToServer>(link.request, (item) => this.#deliverToServer(item));
-    this.#toClient = new Pipe<ToClient>(link.response, (item) => this.#receive(item));
+    this.#toServer = new Pipe<ServerBoundItem>(link.request, (item) => this.#deliverToServer(item));
+    this.#toClient = new Pipe<ClientBoundItem>(link.response, (item) => this.#receive(item));
     this.#server = new MemoryServerCall(target, options, link, this.#toClient);
     this.#toServer.push("open");
     this.#stopDeadline = onExpiredAsync(
@@ -118,7 +118,7 @@ export class MemoryCall implements WireStream {
     });
   }
 
-  #deliverToServer(item: ToServer): void {
+  #deliverToServer(item: ServerBoundItem): void {
     if (item === "open") {
       const service = this.#link.serviceOf();
       if (service === undefined) return this.#reject();
@@ -144,7 +144,7 @@ export class MemoryCall implements WireStream {
     });
   }
 
-  #receive(item: ToClient): void {
+  #receive(item: ClientBoundItem): void {
     if (this.#isClosed) return;
     if (!this.#hasHeaders) {
       this.#hasHeaders = true;
@@ -221,7 +221,7 @@ class MemoryServerCall implements ServerCall {
   readonly localAddress: string;
   readonly timeoutMs: number | undefined;
   readonly #link: CallNetwork;
-  readonly #toClient: Pipe<ToClient>;
+  readonly #toClient: Pipe<ClientBoundItem>;
   #handlers: ServerHandlers | undefined;
   // Created lazily, since most services never read the signal.
   #controller: AbortController | undefined;
@@ -229,7 +229,7 @@ class MemoryServerCall implements ServerCall {
   #isDisconnected = false;
   #isBlocked = false;
 
-  constructor(target: CallTarget, options: WireOptions, link: CallNetwork, toClient: Pipe<ToClient>) {
+  constructor(target: CallTarget, options: WireOptions, link: CallNetwork, toClient: Pipe<ClientBoundItem>) {
     this.path = target.path;
     this.localAddress = target.address;
     this.metadata = options.metadata ?? NO_METADATA;

@@ -153,12 +153,12 @@ export class StoreChannel implements StreamPoolOwner {
     }
   }
 
-  onBatch(commands: number, waiting: number): void {
-    this.#deps.observer?.({ type: "batch", address: this.address, commands, waiting });
+  onBatch(commands: number, queued: number): void {
+    this.#deps.observer?.({ type: "batch", address: this.address, commands, waiting: queued });
   }
 
-  onBlocked(waiting: number): void {
-    this.#deps.observer?.({ type: "batch-blocked", address: this.address, waiting });
+  onBlocked(queued: number): void {
+    this.#deps.observer?.({ type: "batch-blocked", address: this.address, waiting: queued });
   }
 
   onLateResponse(): void {
@@ -200,10 +200,10 @@ export class StoreChannel implements StreamPoolOwner {
   emitHung(thresholdMs: number): void {
     const { observer, clock } = this.#deps;
     if (observer === undefined) return;
-    const waiting: PendingRequest[] = [...this.#pendingUnary];
-    for (const pool of this.#pools.values()) waiting.push(...pool.pending());
+    const queued: PendingRequest[] = [...this.#pendingUnary];
+    for (const pool of this.#pools.values()) queued.push(...pool.pending());
     for (
-      const event of this.#hungRequests.find(waiting, {
+      const event of this.#hungRequests.find(queued, {
         address: this.address,
         now: clock.now(),
         thresholdMs,
@@ -229,15 +229,15 @@ export class StoreChannel implements StreamPoolOwner {
     for (const entry of entries) void this.#resend(entry, forwardedHost);
   }
 
-  onAmbiguousClose(entries: BatchEntry[], end: AmbiguousClose): void {
-    void this.#diagnose(entries, end);
+  onAmbiguousClose(entries: BatchEntry[], attempt: AmbiguousClose): void {
+    void this.#diagnoseClose(entries, attempt);
   }
 
   /**
    * Sends a unary probe to find out why the stream ended, then rejects the entries. TiKV reports a cluster ID
    * mismatch explicitly only for unary calls.
    */
-  async #diagnose(
+  async #diagnoseClose(
     entries: readonly BatchEntry[],
     { toError, forwardedHost }: AmbiguousClose,
   ): Promise<void> {
@@ -306,8 +306,8 @@ export class StoreChannel implements StreamPoolOwner {
     const { command, trace, context, body } = request;
     if (!isRecorded(this.#deps, trace)) return await this.#unary(request);
     const startedAt = clock.now();
-    const waiting: PendingRequest = { command, trace, startedAt };
-    this.#pendingUnary.add(waiting);
+    const queued: PendingRequest = { command, trace, startedAt };
+    this.#pendingUnary.add(queued);
     const received = { bytes: 0 };
     let isError = true;
     let outcome: unknown;
@@ -319,9 +319,9 @@ export class StoreChannel implements StreamPoolOwner {
       outcome = error;
       throw error;
     } finally {
-      this.#pendingUnary.delete(waiting);
+      this.#pendingUnary.delete(queued);
       recordAttempt({
-        ...waiting,
+        ...queued,
         address: this.address,
         plain: request.plain,
         sentAt: startedAt,
@@ -433,20 +433,20 @@ export function isRecorded({ observer }: Recorders, trace: RequestTrace | undefi
 }
 
 /** Creates the record of an attempt and passes it to its consumers. */
-function recordAttempt(end: FinishedAttempt, recorders: Recorders): void {
-  const { address, startedAt, trace, isError, outcome } = end;
+function recordAttempt(attempt: FinishedAttempt, recorders: Recorders): void {
+  const { address, startedAt, trace, isError, outcome } = attempt;
   const now = recorders.clock.now();
-  const event = createRpcEvent(end, { now, zone: recorders.zone });
+  const event = createRpcEvent(attempt, { now, zone: recorders.zone });
   trace?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredResponse));
   trace?.times?.addRequest({ ...event, connectMs: recorders.dials?.dialMs(address, startedAt, now) });
   recorders.observer?.(event);
 }
 
 function createRpcEvent(
-  end: FinishedAttempt,
+  attempt: FinishedAttempt,
   { now, zone }: { readonly now: number; readonly zone: string | undefined },
 ): RpcEvent {
-  const { command, address, trace = EMPTY_TRACE, startedAt, sentAt = now, isError, outcome } = end;
+  const { command, address, trace = EMPTY_TRACE, startedAt, sentAt = now, isError, outcome } = attempt;
   const storeZone = trace.storeLabels?.get("zone");
   const { operation, storeId, regionId, forwardedHost, source, reader, isStaleRead } = trace;
   const readKeys = isError ? undefined : command.quirks.keysRead?.(outcome);
@@ -463,16 +463,16 @@ function createRpcEvent(
     regionId,
     queueMs: sentAt - startedAt,
     storeMs: isError ? undefined : serverTimeMsOf(outcome),
-    sentBytes: end.sentBytes,
-    receivedBytes: end.responseBytes,
-    answerBytes: end.responseBytes,
+    sentBytes: attempt.sentBytes,
+    receivedBytes: attempt.responseBytes,
+    answerBytes: attempt.responseBytes,
     forwardedTo: forwardedHost,
     source,
     reader,
     isStaleRead,
-    isBatched: end.isBatched,
+    isBatched: attempt.isBatched,
     isSameZone: zone === undefined || storeZone === undefined ? undefined : zone === storeZone,
-    ...(end.plain === undefined ? undefined : command.quirks.entrySizes?.(end.plain)),
+    ...(attempt.plain === undefined ? undefined : command.quirks.entrySizes?.(attempt.plain)),
     ...(readKeys === undefined ? undefined : { readKeys, ...readCostOf(outcome as MeasuredResponse) }),
   };
 }

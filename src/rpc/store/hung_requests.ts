@@ -18,7 +18,7 @@ type HungEvent = Extract<ClientEvent, { type: "hung-request" }>;
  */
 export class HungRequests {
   /** By command name, the oldest request's age at the last event. */
-  readonly #reported = new Map<string, number>();
+  readonly #reportedAgeMs = new Map<string, number>();
 
   find(
     pending: Iterable<PendingRequest>,
@@ -39,12 +39,14 @@ export class HungRequests {
         if (startedAt < group.oldest.startedAt) group.oldest = request;
       }
     }
-    for (const name of [...this.#reported.keys()]) if (!hungByMethod.has(name)) this.#reported.delete(name);
+    for (const name of [...this.#reportedAgeMs.keys()]) {
+      if (!hungByMethod.has(name)) this.#reportedAgeMs.delete(name);
+    }
     const events: HungEvent[] = [];
     for (const [method, { oldest, count }] of hungByMethod) {
       const waitedMs = now - oldest.startedAt;
-      if (waitedMs < 2 * (this.#reported.get(method) ?? 0)) continue;
-      this.#reported.set(method, waitedMs);
+      if (waitedMs < 2 * (this.#reportedAgeMs.get(method) ?? 0)) continue;
+      this.#reportedAgeMs.set(method, waitedMs);
       const { operation, storeId, regionId } = oldest.trace ?? {};
       events.push({
         type: "hung-request",

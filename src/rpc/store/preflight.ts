@@ -31,7 +31,7 @@ export interface ClusterTime {
  * PD catches up.
  */
 export async function assertNotFutureTs(
-  time: ClusterTime,
+  oracle: ClusterTime,
   { name, ts, address }: { readonly name: string; readonly ts: bigint; readonly address: string },
   deadline: Deadline,
 ): Promise<void> {
@@ -43,7 +43,7 @@ export async function assertNotFutureTs(
     });
   let currentTs: bigint;
   try {
-    currentTs = await time.timestamp(deadline);
+    currentTs = await oracle.timestamp(deadline);
   } catch (cause) {
     const kind = TikvError.is(cause) ? cause.kind : "connection";
     throw fail(kind, "its timestamp could not be validated with PD", cause);
