@@ -12,7 +12,7 @@ import { runSubranges } from "../plan/range_task.ts";
 import { runShards } from "../plan/shard.ts";
 import { serverError } from "../plan/server_error.ts";
 import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
-import { textErrorOf } from "../region/failure/reply_error.ts";
+import { textErrorOf } from "../region/failure/response_error.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions } from "../types.ts";
 import type { TxnSession } from "../txn/session.ts";

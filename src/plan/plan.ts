@@ -11,7 +11,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { withJson } from "../bytes/json_form.ts";
 import { STALE } from "../region/send.ts";
 import type { Region } from "../region/cache/region.ts";
-import { textErrorOf } from "../region/failure/reply_error.ts";
+import { textErrorOf } from "../region/failure/response_error.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { Command, CommandName, Commands } from "../rpc/commands/table.ts";

@@ -16,7 +16,7 @@ interface KnownError {
  * Raw responses report errors only as strings. These are the actionable ones (`src/storage/errors.rs` of
  * TiKV); all others have the kind `server`. Scans and batch gets return the `Debug` form as the error of a
  * `KvPair`. Transient errors, and those that leave a write undetermined, are handled earlier, in
- * `region/failure/reply_error.ts`.
+ * `region/failure/response_error.ts`.
  */
 const KNOWN_ERRORS: readonly KnownError[] = [
   {

@@ -45,7 +45,7 @@ import { RpcError } from "../rpc/grpc_status.ts";
 import { clearUndeterminedOnResponse, onUndeterminedProposal } from "./failure/undetermined.ts";
 import { applyEffect, compareEpochs } from "./failure/effects.ts";
 import { type Region, unavailableReason } from "./cache/region.ts";
-import { regionErrorOf } from "./failure/reply_error.ts";
+import { regionErrorOf } from "./failure/response_error.ts";
 import {
   classify,
   fieldOf,

@@ -29,7 +29,7 @@ import type { StoreCache } from "./cache/stores.ts";
 import { attributesOfServer } from "../observe/tracer.ts";
 import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
 import { fieldOf } from "./failure/region_error.ts";
-import { regionErrorOf } from "./failure/reply_error.ts";
+import { regionErrorOf } from "./failure/response_error.ts";
 import { storeTimeOf } from "./store_time.ts";
 
 export interface ServedRead {

@@ -10,7 +10,7 @@ import type { Region } from "./cache/region.ts";
 import { isStale } from "./cache/store.ts";
 import { type RegionRequest, type RequestOptions, sendAttempt, type SenderOptions } from "./request.ts";
 import { type AttemptOutcome, RegionCall, type RegionCallArgs } from "./call.ts";
-import { regionErrorOf } from "./failure/reply_error.ts";
+import { regionErrorOf } from "./failure/response_error.ts";
 import type { Stale } from "./stale.ts";
 
 export type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";

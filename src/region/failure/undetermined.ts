@@ -3,7 +3,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import { type ErrorContext, UndeterminedError } from "../../errors.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
-import { textErrorOf } from "./reply_error.ts";
+import { textErrorOf } from "./response_error.ts";
 
 /**
  * A write that failed with StaleCommand or RegionNotFound, which TiKV can return after proposing it to Raft.
