@@ -53,8 +53,12 @@ export function listTransactions(ops: readonly ListAccess[]): ListTransaction[] 
     txnSteps.push({ list, seen: observed });
     if (appends) txnSteps.push({ list, append: txn.id });
   }
-  return [...steps].map(([{ what, outcome }, txnSteps]) => ({
-    outcome: what === "snapshot" || outcome === "committed" ? "ok" : outcome === "failed" ? "fail" : "info",
+  return [...steps].map(([{ description, outcome }, txnSteps]) => ({
+    outcome: description === "snapshot" || outcome === "committed"
+      ? "ok"
+      : outcome === "failed"
+      ? "fail"
+      : "info",
     ops: txnSteps,
   }));
 }

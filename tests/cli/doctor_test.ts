@@ -15,7 +15,7 @@ interface Diagnosis {
   readonly code: number;
   /** The failed checks, in order. */
   readonly failedChecks: readonly string[];
-  /** The advice of all checks, without duplicates. */
+  /** The hints of all checks, without duplicates. */
   readonly advice: readonly string[];
 }
 

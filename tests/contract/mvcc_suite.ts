@@ -175,7 +175,6 @@ interface AnyResponse {
   readonly minCommitTs?: bigint;
 }
 
-/** u64::MAX reads the latest version. */
 const MAX_TS = 2n ** 64n - 1n;
 
 /** An upper bound on the timestamp span of a history. */

@@ -28,7 +28,7 @@ export async function writeEmpty({ client, prefix }: Fixture, names: readonly st
   return commitVersion;
 }
 
-/** Reads the keys "empty", "full" and "gone" with every read method. */
+/** Reads the keys "empty", "full" and "gone" with get, has, batchGet, scan and scanKeys. */
 async function readAll(reader: Reader): Promise<Record<string, unknown>> {
   const names = ["empty", "full", "gone"];
   const values = await reader.batchGet(names);

@@ -36,7 +36,7 @@ export interface ScriptedStream {
   readonly batches: ReceivedCommand[][];
   /** Whether the client half-closed. */
   readonly isEnded: boolean;
-  /** Responds to the commands in one message, using `reply()`. */
+  /** Responds to the commands in one BatchCommands message. */
   respond(commands: readonly ReceivedCommand[], extra?: Record<string, unknown>): void;
   end(status?: ServerStatus): void;
 }

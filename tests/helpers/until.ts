@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Polls until the condition holds, and rejects after `limitMs`. */
+/** Polls until the condition holds, and rejects after `timeoutMs`. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
   description: string,

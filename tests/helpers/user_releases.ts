@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One collection as successive releases of an application define it.
+// A collection's definitions in successive releases of an application.
 
 import { type Codec, codec, type Reader } from "../../mod.ts";
 import { type Collection, type CollectionWriter, defineCollection } from "../../src/collection/mod.ts";

@@ -12,7 +12,7 @@ export interface CrashPoint {
   readonly begin: DriverBeginOptions;
   /** The keys to write. A pessimistic transaction locks them first. */
   readonly names: readonly string[];
-  /** The call that the client makes last. */
+  /** The client's last call before the crash. */
   readonly end: "commit" | "rollback" | "none";
   /** Requests that are dropped. */
   readonly lostRequests?: readonly (readonly [method: string, names: readonly string[]])[];

@@ -35,7 +35,7 @@ function commitPathScenario(
   };
 }
 
-/** Runs `work` while the KvCommit of `one`'s primary is delayed. */
+/** Runs `work` while the KvCommit of `client1`'s primary is delayed. */
 async function whileCommitIsBlocked(context: ScenarioContext, work: () => Promise<void>): Promise<bigint> {
   const { client1, pair, key } = context;
   const txn = await client1.begin();

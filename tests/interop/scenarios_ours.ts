@@ -59,7 +59,7 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
     name: "client-go sees a pipelined transaction only after its commit, by resolving its locks",
     run: async (context) => {
       const { pair: { go, cluster, connectOurs }, key, range } = context;
-      // Hold back this client's ResolveLock, so that client-go must check the primary's status.
+      // Delay this client's ResolveLock, so that client-go must check the primary's status.
       const { promise: released, resolve: release } = Promise.withResolvers<void>();
       const ours = await connectOurs([async (request, next) => {
         if (request.method === "KvResolveLock") await released;

@@ -82,7 +82,6 @@ const CONFIGS = {
   "client-go is killed (v2)": { api: "v2", isOurs: false },
 } as const;
 
-/** The title of the final GC check. */
 const GC_CHECK_TITLE = "GC resolves all remaining locks";
 
 const program = await goProgram("tests/interop/go");

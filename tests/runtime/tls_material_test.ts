@@ -115,7 +115,7 @@ const INVALID_MATERIAL: readonly (readonly [what: string, tls: object, seen: Reg
 ];
 
 for (const [description, tls, expectedMessage] of INVALID_MATERIAL) {
-  test(`[CFG-020] connect() reports which TLS option has ${description}, without leaking its content`, async () => {
+  test(`[CFG-020] connect() rejects invalid TLS material (${description}), naming the option without leaking its content`, async () => {
     const message = await connectErrorMessage(tls);
     assert.match(message, expectedMessage);
     assert.doesNotMatch(message, /MII|MIG/);

@@ -70,7 +70,7 @@ test("[OBS-050] a dial is a child span of the call that waits for it, and shared
   await client.raw.get("a");
   const [connectSpan, [first, , ...parts] = [], ...laterSpans] = spanNames(tracer.roots);
   assert.deepEqual(connectSpan, ["connect", ["GetMembers", "dial"]]);
-  // The span that the destructuring skips is the region lookup.
+  // The second span, which is not checked, is the region lookup.
   assert.deepEqual([first, ...parts], ["raw.get", ["RawGet", "dial"]]);
   assert.deepEqual(laterSpans, [["raw.get", "RawGet"]]);
 });

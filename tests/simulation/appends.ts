@@ -20,7 +20,7 @@ export interface ListAccess {
 /**
  * Runs the workload and returns every list access.
  *
- * @param isHot many calls with default options, each of which repeats its choices in every attempt
+ * @param isHot runs many transactions with default options, each accessing the same lists in every attempt
  */
 export async function runAppends(
   sim: Simulation,

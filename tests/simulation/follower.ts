@@ -30,7 +30,7 @@ export class Follower {
   resolvedEvents = 0;
   readers = 0;
 
-  /** @param keys the workload's keys, excluding receipts */
+  /** @param keys the workload's keys, excluding marker keys */
   constructor(sim: Simulation, reader: SimClient, keys: readonly string[], range = { start: "", end: "r" }) {
     this.#sim = sim;
     this.#reader = reader;

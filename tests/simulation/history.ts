@@ -7,23 +7,26 @@ import assert from "node:assert/strict";
 /** The record of a transaction, or of a snapshot, which has no writes. */
 export interface TxnRecord {
   readonly id: number;
-  readonly what: string;
+  readonly description: string;
   /** Logical time from `Simulation.tick()`. */
-  readonly beganAt: number;
+  readonly startedAt: number;
   readonly startTs: bigint;
   readonly reads: ReadRecord[];
   /** The last write of each key; undefined for a delete. */
   readonly writes: Map<string, string | undefined>;
   /** Written keys that must not exist before the commit. */
   readonly inserted: Set<string>;
-  /** Keys that it locked, which no other transaction may write until it ends. */
+  /** Locked keys, which no other transaction may write until this one finishes. */
   readonly locked: Set<string>;
   readonly isCausal: boolean;
-  /** It reads at an unknown timestamp after `startTs`. */
-  readonly readsLater: boolean;
-  /** Others may roll back its flushed locks after their TTL, and it then no longer reads those writes. */
+  /** Whether reads use an unknown timestamp after `startTs`. */
+  readonly readsAfterStartTs: boolean;
+  /**
+   * Other transactions may roll back expired flushed locks, after which this one no longer reads those
+   * writes.
+   */
   readonly isPipelined: boolean;
-  /** A key for which it failed to read its own write. */
+  /** A key whose read did not return the transaction's own write. */
   ownWriteMismatchKey: string | undefined;
   /** A key that only this transaction writes; undefined while there is nothing to commit. */
   markerKey: string | undefined;
@@ -54,12 +57,12 @@ export class History {
 
   add(
     record:
-      & Pick<TxnRecord, "what" | "beganAt" | "startTs">
-      & Partial<Pick<TxnRecord, "isCausal" | "readsLater" | "isPipelined">>,
+      & Pick<TxnRecord, "description" | "startedAt" | "startTs">
+      & Partial<Pick<TxnRecord, "isCausal" | "readsAfterStartTs" | "isPipelined">>,
   ): TxnRecord {
     const txn: TxnRecord = {
       isCausal: false,
-      readsLater: false,
+      readsAfterStartTs: false,
       isPipelined: false,
       ownWriteMismatchKey: undefined,
       ...record,
@@ -135,8 +138,8 @@ export class History {
   ): void {
     const list = versions.get(key) ?? [];
     const ownCommitTs = txn.commitTs;
-    // A locking read must return the last version before the transaction's commit, so it needs one to be
-    // checked.
+    // A locking read must return the last version before commitTs, so it can be checked only if the
+    // transaction committed.
     if (at === "newest" && ownCommitTs === undefined) return;
     const expected = list.findLast(({ commitTs }) =>
       at === "newest" ? commitTs < (ownCommitTs ?? 0n) : commitTs <= at
@@ -154,8 +157,8 @@ export class History {
   }
 
   /**
-   * Reads at one unknown timestamp must fit one snapshot. Keys that were also written must be unchanged until
-   * the commit.
+   * Reads at one unknown timestamp must match a single snapshot. Keys that were also written must be
+   * unchanged until the commit.
    */
   #checkUnknownSnapshots(txn: TxnRecord, versions: Map<string, Version[]>): void {
     const snapshots = new Map<number, ReadRecord[]>();
@@ -197,9 +200,9 @@ export class History {
     for (const key of new Set([...txn.writes.keys(), ...txn.locked])) {
       // `#checkRead` already detects an intervening write after a locking read.
       if (txn.reads.some((read) => read.key === key && read.at === "newest")) continue;
-      if (txn.locked.has(key) && txn.what.startsWith("pessimistic")) continue;
-      // It locked its keys at an unknown timestamp after its start.
-      if (txn.readsLater || isInsertThenDelete(txn, key)) continue;
+      if (txn.locked.has(key) && txn.description.startsWith("pessimistic")) continue;
+      // The keys were locked at an unknown for_update_ts after startTs.
+      if (txn.readsAfterStartTs || isInsertThenDelete(txn, key)) continue;
       const conflictingVersion = versions.get(key)?.find((version) =>
         version.writer !== txn && version.commitTs > txn.startTs && version.commitTs < commitTs
       );
@@ -223,7 +226,7 @@ export class History {
     for (const before of done) {
       const { commitTs = 0n, commitResolvedAt = Infinity } = before;
       for (const after of this.txns) {
-        if (after.beganAt > commitResolvedAt) {
+        if (after.startedAt > commitResolvedAt) {
           assert.ok(
             after.startTs >= commitTs,
             `${nameOf(after)} began after ${nameOf(before)} was committed`,
@@ -244,6 +247,6 @@ function isInsertThenDelete({ inserted, writes }: TxnRecord, key: string): boole
   return inserted.has(key) && writes.has(key) && writes.get(key) === undefined;
 }
 
-function nameOf({ id, what, startTs, commitTs, outcome }: TxnRecord): string {
-  return `#${id} (${what}, ${startTs} to ${commitTs ?? outcome})`;
+function nameOf({ id, description, startTs, commitTs, outcome }: TxnRecord): string {
+  return `#${id} (${description}, ${startTs} to ${commitTs ?? outcome})`;
 }

@@ -23,7 +23,7 @@ test("list-append: the dependency graph has no cycle that snapshot isolation for
         // Include read-only snapshot transactions, which never commit.
         edges += assertNoCycle(
           accesses,
-          ({ outcome, what }) => outcome === "committed" || what === "snapshot",
+          ({ outcome, description }) => outcome === "committed" || description === "snapshot",
         );
         history.check();
       };
@@ -41,10 +41,11 @@ test("list-append: hot-key transactions that are queued and pre-lock their keys 
       const accesses = await runAppends(sim, { history, stats, isHot: true });
       return async () => {
         await resolveOutcomes(sim, history);
-        assertNoCycle(accesses, ({ outcome, what }) => outcome === "committed" || what === "snapshot");
+        assertNoCycle(accesses, ({ outcome, description }) =>
+          outcome === "committed" || description === "snapshot");
         history.check();
-        preLockedTxnCount += history.txns.filter(({ outcome, what }) =>
-          outcome === "committed" && /^optimistic.*ahead/.test(what)
+        preLockedTxnCount += history.txns.filter(({ outcome, description }) =>
+          outcome === "committed" && /^optimistic.*ahead/.test(description)
         ).length;
       };
     }));

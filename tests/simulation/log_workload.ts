@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Writers, a follower and a trimmer of one log, and the check of what the follower saw. Runs on any cluster.
+// Writers, a follower and a trimmer of one log, and a checker of the entries that the follower received. Runs
+// on any cluster.
 
 import { type Client, codec, TikvError, type Transaction, type TransactionOptions } from "../../mod.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
@@ -24,7 +25,7 @@ export const WINDOW_MS = 1_000;
 export class LogWorkload {
   readonly received: LogEntry<Event>[] = [];
   readonly acknowledged: string[] = [];
-  /** Attempts that missed the window. */
+  /** The number of attempts that exceeded `windowMs`. */
   late = 0;
   readonly #random: SeededRandom;
   readonly #prefix: string;

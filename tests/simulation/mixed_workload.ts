@@ -31,7 +31,7 @@ export interface CheckResult {
   readonly lists: readonly ListTransaction[];
   readonly attempts: number;
   readonly committed: number;
-  /** The optimistic attempts that locked keys before their callback. */
+  /** The number of optimistic attempts that pre-locked keys before their callback ran. */
   readonly preLocked: number;
 }
 
@@ -45,7 +45,10 @@ export class MixedWorkload {
   #lastId = 0;
   #preLocked = 0;
 
-  /** @param isHot calls have the default retry options, and most repeat their choices in every attempt */
+  /**
+   * @param isHot uses the default retry options, and makes most transactions access the same keys in every
+   * attempt
+   */
   constructor(
     random: SeededRandom,
     { prefix, isolation, isHot = false }: {
@@ -209,7 +212,7 @@ class RecordedAttempt implements Attempt {
       : txn.scan(range, kind === 2 ? { ...options, limit: undefined } : options);
     // The unlimited scan (kind 2) is abandoned after `limit` entries.
     for await (const { key, value } of entries) if (found.set(key, value).size === limit) break;
-    // A scan observes each key up to its last entry, also the absent ones.
+    // A scan observes every key up to its last entry, including absent ones.
     let remaining = limit;
     for (const key of keys) {
       this.#recordRead(key, found.get(key));
@@ -251,7 +254,7 @@ class RecordedAttempt implements Attempt {
     await this.#append();
   }
 
-  /** The read counts although the write is undone. */
+  /** The read stays in the read set although the write is rolled back. */
   async #runAndRollBack(): Promise<void> {
     const savepoint = this.#txn.savepoint();
     const key = this.#random.pick(ROWS);
@@ -294,7 +297,7 @@ export const TRANSACTIONS_PER_SEED = 100;
 /** Simulates the workload under faults and checks it by replay. Even seeds have many workers per client. */
 export async function simulateMixed(seed: number, isolation: TransactionIsolation): Promise<CheckResult> {
   let result: CheckResult | undefined;
-  const options = { cluster: { apiVersion: seed % 3 === 0 ? 2 : 1 }, limitMs: 3_600_000 } as const;
+  const options = { cluster: { apiVersion: seed % 3 === 0 ? 2 : 1 }, timeoutMs: 3_600_000 } as const;
   await simulate(seed, options, async (sim) => {
     const isHot = seed % 2 === 0;
     const workers = isHot ? 20 : 5;

@@ -4,7 +4,6 @@
 import { fault, type FaultEffect, type FaultRule, type Region } from "../../src/playground/mod.ts";
 import type { Simulation } from "./simulation.ts";
 
-/** A kind of fault. */
 export interface FaultKind {
   readonly name: string;
   /** Relative frequency. */

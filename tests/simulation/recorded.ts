@@ -14,8 +14,8 @@ import type { History, TxnRecord } from "./history.ts";
 import { ClientCrashed, type SimClient, type Simulation } from "./simulation.ts";
 
 /**
- * Marks receipt keys. Each transaction writes a unique receipt next to its first key, which later reveals
- * whether it committed.
+ * Identifies marker keys. Each transaction writes a unique marker key next to its first key, which later
+ * shows whether it committed.
  */
 export const MARKER_SEPARATOR = "~";
 
@@ -72,7 +72,7 @@ export class RecordedReads {
     return new Map(sorted.map((key) => [key, this.#recordRead(key, found.get(key))]));
   }
 
-  /** Reads the keys by batchGet, scan, reverse scan or single gets, as selected by `way`. */
+  /** Reads the keys by batchGet, scan, reverse scan or single gets, as selected by `readMethod`. */
   read(keys: readonly string[], readMethod: number): Promise<Map<string, string | undefined>> {
     switch (readMethod % 4) {
       case 0:
@@ -93,11 +93,12 @@ export class RecordedReads {
   }
 
   #recordRead(key: string, value: string | undefined): string | undefined {
-    const { writes, reads, locked, what, startTs, readsLater } = this.record;
+    const { writes, reads, locked, description, startTs, readsAfterStartTs } = this.record;
     if (writes.has(key)) this.#checkOwnWrite(key, value);
     // A pessimistic transaction reads the latest version of a key that it has locked.
-    else if (locked.has(key) && what.startsWith("pessimistic")) reads.push({ key, value, at: "newest" });
-    else reads.push({ key, value, at: readsLater ? 0 : startTs });
+    else if (locked.has(key) && description.startsWith("pessimistic")) {
+      reads.push({ key, value, at: "newest" });
+    } else reads.push({ key, value, at: readsAfterStartTs ? 0 : startTs });
     return value;
   }
 
@@ -139,7 +140,7 @@ export class RecordedTxn extends RecordedReads {
   /** Runs `work` and rolls its writes back to a savepoint. */
   async runAndRollBack(work: () => Promise<void>): Promise<void> {
     const before = new Map(this.record.writes);
-    // Write the receipt before the savepoint, so that it survives the rollback.
+    // Write the marker key before the savepoint, so that it survives the rollback.
     this.#writeMarker("k");
     const savepoint = this.txn.savepoint();
     await work();
@@ -235,17 +236,17 @@ export async function runTxn(
   },
 ): Promise<Outcome> {
   const nextCancellation = (): Cancellation => randomCancellation(sim, cancelsOneIn);
-  const what = `${options.mode ?? "optimistic"} ${options.commit ?? "auto"}`;
+  const description = `${options.mode ?? "optimistic"} ${options.commit ?? "auto"}`;
   const isPipelined = options.pipelined !== undefined;
   let record: TxnRecord | undefined;
   try {
     const pastTs = readsPastOneIn === undefined || sim.random.int(readsPastOneIn) > 0
       ? undefined
       : history.txns.at(-1)?.startTs as Timestamp | undefined;
-    const beganAt = pastTs === undefined ? sim.tick() : 0;
+    const startedAt = pastTs === undefined ? sim.tick() : 0;
     const txn = await client.race(client.client.begin({ ...options, startTs: pastTs }));
     const { causalConsistency: isCausal = false } = options;
-    record = history.add({ what, beganAt, startTs: txn.readTs, isCausal, isPipelined });
+    record = history.add({ description, startedAt, startTs: txn.readTs, isCausal, isPipelined });
     // The outcome stays unknown if the client crashes.
     record.outcome = "unknown";
     try {
@@ -293,20 +294,20 @@ export async function runCall(
   const { commit = "auto" } = options;
   const isPipelined = options.pipelined !== undefined;
   const attempts: TxnRecord[] = [];
-  let beganAt = sim.tick();
+  let startedAt = sim.tick();
   let info: CommitInfo | undefined;
   const txnPromise = client.client.transaction(async (txn) => {
-    const what = `${txn.mode} ${commit} in a call${txn.readTs > txn.startTs ? ", locked ahead" : ""}`;
+    const description = `${txn.mode} ${commit} in a call${txn.readTs > txn.startTs ? ", locked ahead" : ""}`;
     // A pessimistic retry first locks the conflicting keys, and reads at that forUpdateTs.
-    const readsLater = txn.mode === "pessimistic" && attempts.length > 0;
-    const startTs = readsLater ? txn.startTs : txn.readTs;
-    const record = history.add({ what, beganAt, startTs, readsLater, isPipelined });
+    const readsAfterStartTs = txn.mode === "pessimistic" && attempts.length > 0;
+    const startTs = readsAfterStartTs ? txn.startTs : txn.readTs;
+    const record = history.add({ description, startedAt, startTs, readsAfterStartTs, isPipelined });
     for (const before of attempts) before.outcome = "failed";
     record.outcome = "unknown";
     attempts.push(record);
     await body(new RecordedTxn(record, txn, nextCancellation));
     record.commitCalledAt = sim.tick();
-    beganAt = sim.tick();
+    startedAt = sim.tick();
   }, { ...options, ...cancellation.options, onCommit: (reported) => info = reported });
   try {
     try {
@@ -340,9 +341,9 @@ export async function runSnapshot(
   try {
     // A historical snapshot has no real-time constraint.
     const isCurrentRead = options.ts === undefined && options.staleMs === undefined;
-    const beganAt = isCurrentRead ? sim.tick() : 0;
+    const startedAt = isCurrentRead ? sim.tick() : 0;
     const snapshot = await client.race(client.client.snapshot(options));
-    const record = history.add({ what: "snapshot", beganAt, startTs: snapshot.ts });
+    const record = history.add({ description: "snapshot", startedAt, startTs: snapshot.ts });
     await client.race(body(new RecordedReads(record, snapshot)));
     return "committed";
   } catch (error) {
@@ -351,7 +352,7 @@ export async function runSnapshot(
 }
 
 /**
- * After the workload, determines each transaction's outcome from its receipt and compares it with the
+ * After the workload, determines each transaction's outcome from its marker key and compares it with the
  * reported outcome.
  */
 export async function resolveOutcomes(sim: Simulation, history: History): Promise<void> {
@@ -362,7 +363,7 @@ export async function resolveOutcomes(sim: Simulation, history: History): Promis
   for (const txn of history.txns) {
     if (txn.markerKey === undefined) continue;
     const found = await snapshot.getVersioned(txn.markerKey);
-    const reported = `#${txn.id} (${txn.what}) was reported as ${txn.outcome} at ${txn.commitTs}`;
+    const reported = `#${txn.id} (${txn.description}) was reported as ${txn.outcome} at ${txn.commitTs}`;
     if (txn.outcome === "unknown") {
       txn.outcome = found === undefined ? "failed" : "committed";
       txn.commitTs = found?.commitTs;
@@ -424,7 +425,7 @@ export interface Cancellation {
 
 const NO_CANCELLATION: Cancellation = { options: {}, isCauseOf: () => false };
 
-/** Limits one in `oneIn` calls with a short timeout or an abort signal. */
+/** Gives one in `oneIn` calls a short timeout or an abort signal. */
 function randomCancellation({ random, clock }: Simulation, oneIn: number): Cancellation {
   if (oneIn === Infinity || random.int(oneIn) > 0) return NO_CANCELLATION;
   const ms = random.pick([0, 1, 3, 8, 30, 200]) + random.next();

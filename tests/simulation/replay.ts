@@ -55,7 +55,7 @@ export function replay(attempts: readonly Attempt[], { commits, final }: StoredH
   }
   for (const attempt of attempts) {
     if (attempt.outcome !== "committed" || commits.has(attempt.startTs)) continue;
-    // A commit without a version must match, and leave unchanged, the state at its start or a later one.
+    // A transaction that wrote no version must match a state at or after its startTs, and leave it unchanged.
     const hasMatchingSnapshot = versions.slice(versions.findLastIndex(({ ts }) => ts <= attempt.startTs))
       .some(
         ({ state }) => {

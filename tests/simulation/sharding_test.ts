@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Every call that spans regions covers each key exactly once, whatever the region cache holds. Regions split and
-// merge between calls and between their requests, PD lags, and point reads fill parts of the cache.
+// Every call that spans regions covers each key exactly once, regardless of the region cache's contents.
+// Regions split and merge between calls and between their requests, PD lags, and point reads fill parts of
+// the cache.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -77,7 +77,7 @@ test("shrink() reduces a failing scenario to a minimal one", async () => {
   assert.ok(workers === 2 || workers === 3);
 });
 
-test("changedScenario() rejects unknown fields, wrong types and a new seed", () => {
+test("overrideScenario() rejects unknown fields, wrong types and a new seed", () => {
   for (const changes of [{ step: 1 }, { steps: "1" }, { seed: 2 }, { faults: "split" }]) {
     assert.throws(() => overrideScenario(generateScenario(1), changes), RangeError);
   }

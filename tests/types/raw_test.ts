@@ -11,7 +11,7 @@ interface User {
 
 type Equal<A, B> = (<T>() => T extends A ? 1 : 2) extends (<T>() => T extends B ? 1 : 2) ? true : false;
 
-/** `same<A>()(value, true)` compiles only if the value has exactly this type. */
+/** `expectType<A>()(value, true)` compiles only if the value has exactly this type. */
 function expectType<A>(): <B>(value: B, isSame: Equal<A, B>) => void {
   return () => {};
 }

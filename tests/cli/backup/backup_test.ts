@@ -70,7 +70,7 @@ test("restore requires an empty target unless --replace is passed", async () => 
   ]);
 });
 
-test("--skip-damaged falls back to an older snapshot if newer ones are damaged", async () => {
+test("--skip-damaged falls back to an older snapshot if newer ones are corrupt", async () => {
   await using fixture = await startBackupFixture();
   const { client, directory } = fixture;
   for (const key of ["a/1", "a/2", "a/3"]) {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Damage, copies and retention of a backup directory.
+// Corruption, copies and retention of a backup directory.
 
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -25,7 +25,7 @@ import { until } from "../../helpers/until.ts";
 
 const FIXTURES = fileURLToPath(new URL("../../compat/", import.meta.url));
 
-test("a missing or damaged file is reported before anything is written", async () => {
+test("a missing or corrupt file is reported before anything is written", async () => {
   await using fixture = await startBackupFixture();
   const { directory } = fixture;
   for (const key of ["a/1", "a/2", "a/3"]) {
@@ -67,7 +67,7 @@ test("a missing or damaged file is reported before anything is written", async (
     assertExit(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
   }
 
-  // If the tail file is damaged, the next backup run fetches its changes again.
+  // If the tail file is corrupt, the next backup run fetches its changes again.
   await flipBit(tail, 0.5);
   assertExit(
     await fixture.restore("latest", "--to-prefix", "b/"),
@@ -119,7 +119,7 @@ test("a flipped bit in any byte of a segment is detected", async () => {
   }
 });
 
-test("a damaged or missing manifest is rebuilt from the files", async () => {
+test("a corrupt or missing manifest is rebuilt from the files", async () => {
   await using file = await temporaryFiles();
   const directory = file("backup");
   await cp(join(FIXTURES, "backup_2/backup"), directory, { recursive: true });
@@ -236,7 +236,7 @@ test("retention keeps the last intact snapshot, and frees space on a full disk",
   assert.equal((await readManifest(directory)).snapshots.length, 1);
 });
 
-test("a snapshot whose list of parts is lost or damaged does not replace its predecessor", async () => {
+test("a snapshot whose list of parts is lost or corrupt does not replace its predecessor", async () => {
   await using fixture = await startBackupFixture();
   const { directory } = fixture;
   for (const key of ["a/1", "a/2"]) {

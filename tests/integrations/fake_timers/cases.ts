@@ -96,7 +96,7 @@ export function register(
     timers.setSystemTime(1_000);
     const dates = [new Date()];
     timers.useRealTimers();
-    // On its own, this installs another Date class in Vitest. Jest requires fake timers for it.
+    // Vitest installs another Date class for this call alone. Jest requires fake timers for it.
     if (!("stubGlobal" in timers)) timers.useFakeTimers();
     timers.setSystemTime(1_000);
     dates.push(new Date());

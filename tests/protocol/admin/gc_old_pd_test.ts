@@ -73,7 +73,7 @@ test("gc() stops at a GC barrier even if saved_safe_point in etcd is later", () 
     assert.equal((await client.gc({ keepMs: 3_600_000 }, NO_WAIT)).safePoint, history.ts);
   }));
 
-test("concurrent GC runs never leave saved_safe_point below a safe point that PD has granted", () =>
+test("concurrent GC runs never leave saved_safe_point below the safe point in PD", () =>
   withFixture(async ({ client, cluster, sleep }) => {
     const [earlierTs, laterTs] = [await client.pd.timestamp(), await client.pd.timestamp()];
     const rule = cluster.faults.add({ method: "Put", times: 1 }, fault.delay(500));

@@ -160,7 +160,7 @@ test("[TXN-184] [PD-070] acquireGcBarrier() blocks gc(), which reports the block
     await put(client, "2");
     const targetTs = await client.pd.timestamp();
     const blockedResult = await client.gc(targetTs, NO_WAIT);
-    // Only locks below the granted safe point are resolved; this transaction started after it.
+    // Only locks below the new safe point are resolved; this transaction started after it.
     assert.deepEqual([blockedResult.safePoint, blockedResult.locks], [history.ts, 0]);
     await liveTxn.commit();
     assert.match(blockedResult.blocker ?? "", /export/);
@@ -264,7 +264,7 @@ test("[TXN-183] gc({ keepMs }) succeeds if a concurrent run advances the safe po
   }
 });
 
-test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed run, even with a larger keepMs", () =>
+test("[TXN-183] on PD 8.5, gc() resumes at the safe point that a failed run set, even with a larger keepMs", () =>
   withCluster(async (client, cluster) => {
     disableGcStateRpcs(cluster);
     await put(client, "1");

@@ -66,7 +66,7 @@ export class Caller {
     return result;
   }
 
-  /** Like `call()`, then passes the result (or each item of an async iterable) to `take()`. */
+  /** Like `call()`, then passes the result (or each item of an async iterable) to `consumeResult()`. */
   async read(pending: unknown): Promise<void> {
     const result = await this.call(pending);
     if (!(Symbol.asyncIterator in Object(result))) return this.consumeResult(result);

@@ -166,7 +166,7 @@ test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers, region lookups go
     [
       ["pd-2:2379", ""],
       ["pd-1:2379", undefined],
-      // The follower that lacked the region is skipped for a while.
+      // The follower that did not have the region is skipped temporarily.
       ["pd-3:2379", ""],
       ["pd-3:2379", ""],
       ["pd-3:2379", ""],

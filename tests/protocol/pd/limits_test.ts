@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Every PD call ends on its timeout, its signal or close(), and leaks no timers or streams.
+// Every PD call is canceled by its timeout, its signal or close(), and leaks no timers or streams.
 
 import assert from "node:assert/strict";
 import test from "node:test";

@@ -38,7 +38,7 @@ test("[RPC-017] the in-flight limit is shared by all connections to a store", as
   await Promise.all(calls);
 });
 
-test("[RPC-016] [RPC-017] urgent commands bypass the in-flight limit, and others are queued by priority", async () => {
+test("[RPC-016] [RPC-017] high-priority commands bypass the in-flight limit, and others are queued by priority", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
   const stream = () => store.stream(0);
   const priorities = [0, 0, 1, 9, 9, 1];

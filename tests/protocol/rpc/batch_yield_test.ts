@@ -43,7 +43,7 @@ async function start(options: ConnectOptions = {}): Promise<Fixture> {
   };
 }
 
-/** Runs `large` and asserts that a get started in the next event loop turn is sent before it finishes. */
+/** Runs `largeCall` and asserts that a get started in the next event loop turn is sent before it finishes. */
 async function runWithConcurrentGet<T>({ client, sent }: Fixture, largeCall: () => Promise<T>): Promise<T> {
   sent.length = 0;
   const [result] = await Promise.all([largeCall(), nextTurn().then(() => client.raw.get("other"))]);

@@ -72,7 +72,7 @@ const STEP_SEQUENCES:
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (const [steps, absent, present] of STEP_SEQUENCES) {
-    test(`[TXN-034] [TXN-057] ${steps.join(", ")} on one key gives the expected result for an absent and an existing key (${mode})`, async () => {
+    test(`[TXN-034] [TXN-057] ${steps.join(", ")} on one key commits the expected value or fails with the expected error, whether the key is absent or exists (${mode})`, async () => {
       await using fixture = await startClientFixture();
       const { client, run } = fixture;
       for (const [end, before] of [[absent, undefined], [present, "old"]] as const) {

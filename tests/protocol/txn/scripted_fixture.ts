@@ -28,7 +28,7 @@ import { bytes, text } from "../../helpers/fake_store.ts";
 
 /** Also records the options of each request. */
 export class RecordingRegions extends FakeRegions {
-  /** In the order of `sent`. */
+  /** The options of each request, in the order of `sent`. */
   readonly sentOptions: RegionRequest<unknown, unknown>["options"][] = [];
 
   optionsSentTo(method: string): RegionRequest<unknown, unknown>["options"][] {

@@ -167,7 +167,8 @@ test("[TXN-004] a write committed between the read timestamp and startTs is dete
     await using fixture = await startClientFixture();
     const { client, cluster, run, clock } = fixture;
     const startTs = await seedOldData(fixture);
-    // With causal consistency and 1PC, the rival's commitTs is below the other transaction's startTs.
+    // With causal consistency and 1PC, the concurrent transaction's commitTs is below the first transaction's
+    // startTs.
     const concurrentTxn = await run(client.begin({ commit: "1pc", causalConsistency: true }));
     concurrentTxn.put("k", "rival");
     await run(client.pd.timestamp());

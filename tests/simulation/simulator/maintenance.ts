@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// GC, pipelined transactions, flashback, a feed of part of the range and keyspaces, together and under faults.
-// Every write gives all keys the same value, so a partial commit or flashback shows in any snapshot.
+// GC, pipelined transactions, flashback, a feed of part of the range and keyspaces, together and under
+// faults. Every write gives all keys the same value, so a partial commit or flashback is visible in any
+// snapshot.
 
 import assert from "node:assert/strict";
 import { type Client, connect, type Interceptor, type Timestamp } from "../../../mod.ts";
@@ -68,7 +69,7 @@ interface MaintenanceContext {
   readonly resolved: ReadonlySet<bigint>;
 }
 
-/** Writes all keys in a pipelined transaction that holds its history while GC runs. */
+/** Writes all keys in a pipelined transaction that holds a GC barrier while GC runs. */
 async function load(context: MaintenanceContext, value: string): Promise<void> {
   const { sim, client, resolved } = context;
   await retryOpen(context, async () => {

@@ -301,6 +301,6 @@ const RAW_KEYS = ["b", "g", "k", "r"];
 
 /** A step makes up to ten calls, each of which may wait for a crashed client's locks to expire. */
 const MAX_RECOVERY_MS = 120_000;
-/** The limit for a few calls on a healthy cluster. */
+/** The maximum duration of a few calls on a healthy cluster. */
 const MAX_FAULT_FREE_MS = 5_000;
 const TIMEOUT_MS = 3_600_000;

@@ -101,7 +101,7 @@ export function overrideScenario(scenario: Scenario, changes: Readonly<Record<st
   return { ...scenario, ...changes };
 }
 
-/** Returns the smallest failing variant of a failing scenario that is found within `tries` runs. */
+/** Returns the smallest failing variant of a failing scenario that is found within `maxAttempts` runs. */
 export async function shrink(
   scenario: Scenario,
   fails: (smaller: Scenario) => Promise<boolean>,

@@ -112,7 +112,6 @@ export function serverFaults(sim: Simulation): FaultKind[] {
 interface TimedFault {
   readonly begin: () => unknown;
   readonly end?: (() => unknown) | undefined;
-  /** The maximum duration. */
   readonly maxDurationMs?: number | undefined;
 }
 

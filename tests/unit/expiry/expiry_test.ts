@@ -34,7 +34,8 @@ test("a sweeper removes expired entries after a failed run, and stops when close
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.transaction((txn) => expiringCodes.in(txn).put("a", "x", { expiresAtMs: 1 }));
-  // Reads through `codes` hide expired entries, so count the stored keys: the entry and its index key.
+  // Reads through `expiringCodes` hide expired entries, so count the stored keys: the entry and its index
+  // key.
   const storedKeys = async (): Promise<number> => (await (await client.snapshot()).scan({}).toArray()).length;
   assert.equal(await storedKeys(), 2);
   const errors: unknown[] = [];

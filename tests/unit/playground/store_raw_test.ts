@@ -12,7 +12,7 @@ const { method } = Tikv;
 
 interface Fixture extends AsyncDisposable {
   readonly cluster: Playground;
-  /** Calls the leader of the region that contains `at`, with a valid Context. */
+  /** Calls the leader of the region that contains `regionKey`, with a valid Context. */
   call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     regionKey: string,
@@ -109,7 +109,7 @@ test("[RAW-014] RawScan with key_only omits values", async () => {
   assert.deepEqual(kvs.map(({ value }) => value.length), [0, 0]);
 });
 
-test("[RAW-027] RawBatchScan scans each range, and an open end extends to the next range's start", async () => {
+test("[RAW-027] RawBatchScan scans each range, and an empty end key defaults to the next range's start key", async () => {
   await using store = await startWithData();
   await store.cluster.merge("b");
   await store.cluster.merge("d");

@@ -113,7 +113,7 @@ test("[RAW-009] [RAW-010] delete() and batchDelete() remove keys and ignore miss
   assert.deepEqual([...data.keys()].map(text), ["c"]);
 });
 
-test("[RAW-013] a reverse scan swaps the bounds on the wire and substitutes a maximum key for an open end", async () => {
+test("[RAW-013] a reverse scan swaps the bounds on the wire and substitutes a maximum key for an empty end key", async () => {
   const v1 = fakeStore();
   for (const key of ["a", "b"]) v1.data.set(key, bytes(key));
   const results = await v1.raw.scanKeys({ start: "a" }, { reverse: true }).toArray();

@@ -293,7 +293,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   },
 };
 
-// Store liveness that script steps can change; see `bind()`.
+// Store liveness that script steps can change; see `bindLiveness()`.
 const HINTED_STORE = { liveness: "reachable" as "reachable" | "unreachable" };
 const LEADER_STORE = { liveness: "unreachable" as "reachable" | "unreachable" };
 

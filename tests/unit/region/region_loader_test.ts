@@ -76,7 +76,7 @@ describe("RegionLoader", () => {
     assert.equal((await fixture.locate("k")).peers.length, 3);
   });
 
-  it("[REG-002] a region without a usable peer fails its lookup and is skipped in a range load", async () => {
+  it("[REG-002] locate() fails for a region with no available peer, and a range load skips it", async () => {
     await using fixture = new RegionFixture();
     const peers = [peerMeta(2n, 8n)];
     fixture.meta.regions = [

@@ -183,7 +183,7 @@ export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult
   const { clock, cluster } = fixture;
   const reader = await fixture.open({ timeoutMs: 60_000 });
   await clock.run(reader.txns.run((txn) => putAll(txn, keys, OLD_VALUE)));
-  const rival = new ContendingTxn(
+  const contender = new ContendingTxn(
     isContentionEvent(point.event) ? await fixture.open({ timeoutMs: 60_000 }) : reader,
     keys,
   );
@@ -199,7 +199,7 @@ export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult
   const faultEvent: FaultEvent = EVENTS[point.event];
   writer.beforeRequest = async (requestIndex, method) => {
     if (requestIndex !== point.eventAt) return;
-    await faultEvent.act?.({ fixture, startContender: (mode) => rival.start(fixture, mode) });
+    await faultEvent.act?.({ fixture, startContender: (mode) => contender.start(fixture, mode) });
     if (faultEvent.effect !== undefined && requestIndex < point.crashesAfter) {
       cluster.faults.add({ method, times: 1 }, faultEvent.effect);
     }
@@ -227,7 +227,7 @@ export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult
   const hasCrashed = writer.requests > point.crashesAfter;
   const diagnostics: Record<string, unknown> = { point: JSON.stringify(point) };
   const describe = (text: string): string =>
-    `${text}: ${JSON.stringify({ ...diagnostics, end: end.state, rival: rival.outcome })}`;
+    `${text}: ${JSON.stringify({ ...diagnostics, end: end.state, contender: contender.outcome })}`;
 
   if (!hasCrashed) {
     assert.notEqual(end.state, "open", describe("the commit does not end"));
@@ -235,7 +235,7 @@ export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult
       assert.equal(end.state, "committed", describe(`it fails: ${end.error}`));
     }
     const isConflict = (end.error as { kind?: string } | undefined)?.kind === "write-conflict";
-    if (rival.isStarted && faultEvent.effect === undefined) {
+    if (contender.isStarted && faultEvent.effect === undefined) {
       assert.ok(end.state === "committed" || isConflict, describe(`it fails for no reason: ${end.error}`));
     }
   }
@@ -244,7 +244,7 @@ export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult
   }
 
   // Sampled before a reader resolves any lock. Skipped if a competing transaction may still be running.
-  const locksBefore = hasCrashed || rival.isStarted ? undefined : await lockedKeys(fixture, reader.parts);
+  const locksBefore = hasCrashed || contender.isStarted ? undefined : await lockedKeys(fixture, reader.parts);
 
   // A new reader must see one outcome within a bounded time.
   const readAt = clock.now();
@@ -255,17 +255,17 @@ export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult
   diagnostics.commitMs = readAt - startedAt;
   const boundMs = maxBlockedMs(point);
   assert.ok(readMs <= boundMs, describe(`a reader waits for longer than ${boundMs} ms`));
-  const expectation = { keys, end, rival, mayBeHelper: point.resolver !== undefined };
+  const expectation = { keys, end, contender, mayBeResolverValue: point.resolver !== undefined };
 
   // The outcome must not change when delayed requests arrive, or depend on the kind of read.
   await clock.advance(70_000);
-  if (rival.isStarted) await clock.run(rival.done, 120_000);
+  if (contender.isStarted) await clock.run(contender.done, 120_000);
   assert.notEqual(end.state, "open", describe("the commit never ends"));
   const secondRead = await clock.run(readOneByOne(reader.txns, keys), 120_000);
   diagnostics.later = secondRead.values;
   assertAtomic(firstRead, expectation, describe);
   assertAtomic(secondRead, expectation, describe);
-  if (!rival.isStarted) {
+  if (!contender.isStarted) {
     assert.deepEqual(secondRead.values, firstRead.values, describe("the outcome changed"));
   }
   assert.deepEqual(
@@ -285,7 +285,7 @@ export async function runFaultPoint(point: FaultPoint): Promise<FaultPointResult
     const outcome = await clock.run(end.error.resolve({ timeoutMs: 60_000 }));
     diagnostics.outcome = outcome.state;
     const isVisible = secondRead.values.includes(NEW_VALUE);
-    if (!rival.hasCommitted && point.resolver === undefined) {
+    if (!contender.hasCommitted && point.resolver === undefined) {
       assert.equal(
         outcome.state,
         isVisible ? "committed" : "rolled-back",
@@ -361,35 +361,38 @@ interface ReadResult {
 interface Expectation {
   readonly keys: readonly string[];
   readonly end: { readonly state: Outcome; readonly commitTs?: bigint | undefined };
-  readonly rival: ContendingTxn;
-  readonly mayBeHelper: boolean;
+  readonly contender: ContendingTxn;
+  readonly mayBeResolverValue: boolean;
 }
 
 /** Asserts atomicity, and that the outcome reported to the client matches the data. */
 function assertAtomic(
   { values, ts }: ReadResult,
-  { keys, end, rival, mayBeHelper }: Expectation,
+  { keys, end, contender, mayBeResolverValue }: Expectation,
   describe: (text: string) => string,
 ): void {
   const uncontestedValues = new Set<string | undefined>();
   const contestedValues = new Set<string | undefined>();
   keys.forEach((key, index) =>
-    (rival.keys.includes(key) ? contestedValues : uncontestedValues).add(values[index])
+    (contender.keys.includes(key) ? contestedValues : uncontestedValues).add(values[index])
   );
   assert.equal(uncontestedValues.size, 1, describe("half a transaction"));
   assert.equal(contestedValues.size, 1, describe("contested keys disagree"));
   const [value] = uncontestedValues;
   const [contestedValue] = contestedValues;
   if (end.state === "committed") {
-    assert.ok(value === NEW_VALUE || (mayBeHelper && value === RESOLVER_VALUE), describe("a commit is lost"));
+    assert.ok(
+      value === NEW_VALUE || (mayBeResolverValue && value === RESOLVER_VALUE),
+      describe("a commit is lost"),
+    );
   }
   if (end.state === "failed") {
     assert.ok(
-      value === OLD_VALUE || (mayBeHelper && value === RESOLVER_VALUE),
+      value === OLD_VALUE || (mayBeResolverValue && value === RESOLVER_VALUE),
       describe("a failure was committed"),
     );
   }
-  const { startTs = 0n, commitTs = ts + 1n, mode } = rival;
+  const { startTs = 0n, commitTs = ts + 1n, mode } = contender;
   assert.equal(
     contestedValue,
     commitTs <= ts ? CONTENDER_VALUE : value,
@@ -397,7 +400,7 @@ function assertAtomic(
   );
   // Overlapping writers cannot both commit unless the later one is pessimistic. A transaction whose startTs
   // equals a commitTs sees that commit.
-  if (rival.hasCommitted && mode === "optimistic" && end.commitTs !== undefined) {
+  if (contender.hasCommitted && mode === "optimistic" && end.commitTs !== undefined) {
     assert.ok(startTs >= end.commitTs, describe("two writers of one key have overlapped"));
   }
 }

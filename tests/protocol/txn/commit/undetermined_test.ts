@@ -36,7 +36,7 @@ function matchRegionPrewrites(
   return { method: "KvPrewrite", regionId: fixture.cluster.regionOf(key).id };
 }
 
-/** Asserts that the key's first version was committed at `around`, and returns that timestamp. */
+/** Asserts that the key's first version was committed at `commitTs`, and returns that timestamp. */
 async function assertCommitTs(fixture: CommitFixture, key: string, commitTs: Timestamp): Promise<bigint> {
   const valueAt = async (ts: bigint): Promise<Uint8Array | undefined> =>
     await fixture.run((await fixture.base.snapshot({ ts: ts as Timestamp })).get(key));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// client.transaction() on a hot key with slow callbacks, and with more callers than the key can serve in time.
+// client.transaction() on a hot key with slow callbacks, and under overload.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,7 +16,7 @@ interface Load {
   readonly timeoutMs?: number;
 }
 
-/** Increments one key, and returns the errors' kinds and the commit rate relative to one caller. */
+/** Increments one key, and returns the error kinds and the commit rate relative to serial execution. */
 async function run(
   { clients, callers, calls, callbackMs, timeoutMs }: Load,
 ): Promise<{ failures: string[]; serialRateRatio: number }> {

@@ -205,7 +205,7 @@ test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
   assert.deepEqual([buffer.keyCount, buffer.writeCount, buffer.sizeBytes], [1, 0, 1]);
   assert.deepEqual([buffer.get(A), buffer.get(b("c"))], [undefined, LOCK_ONLY]);
   assert.equal(buffer.flags(b("c")), KEY_FLAG.assertExist);
-  // The buffers are now independent, and the original has room again.
+  // The buffers are now independent, and the original is below its size limit again.
   buffer.put(A, b("2"));
   buffer.put(B, b("2"));
   assert.deepEqual(takenBuffer.get(A), valueOf("1"));

@@ -74,7 +74,7 @@ test("[TXN-111] a PessimisticLock request has the expected keys, primary, timest
     lockTtl: 21_000n,
     // A request with two keys can be part of a deadlock.
     isFirstLock: false,
-    // A multi-key request does not wait for locks; a blocked key is then requested on its own.
+    // A multi-key request does not wait for locks; a blocked key is then requested individually.
     waitTimeout: -1n,
     returnValues: false,
     checkExistence: true,

@@ -23,11 +23,11 @@ import {
 async function settle(
   { clock }: TxnFixture,
   promise: Promise<unknown>,
-): Promise<{ error: unknown; tookMs: number }> {
+): Promise<{ error: unknown; elapsedMs: number }> {
   const startTime = clock.now();
   const outcome = promise.then(
-    () => ({ error: undefined, tookMs: clock.now() - startTime }),
-    (error) => ({ error, tookMs: clock.now() - startTime }),
+    () => ({ error: undefined, elapsedMs: clock.now() - startTime }),
+    (error) => ({ error, elapsedMs: clock.now() - startTime }),
   );
   return await clock.run(outcome);
 }
@@ -46,10 +46,10 @@ test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately
     const client = await openRecording(fixture);
     const txn = await begin(fixture, client, { fairLocking });
     client.sent.length = 0;
-    const { error, tookMs } = await settle(fixture, txn.lock(["a"], { waitMs: 0 }));
+    const { error, elapsedMs } = await settle(fixture, txn.lock(["a"], { waitMs: 0 }));
     assert.ok(error instanceof LockWaitTimeoutError);
     assert.deepEqual([error.retry, text(error.key), error.lockTs], ["never", "a", holder.startTs]);
-    assert.equal(tookMs, 0);
+    assert.equal(elapsedMs, 0);
     assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [-1n]);
     // The store did not grant the lock, so there is nothing to release.
     await clock.advance(1_000);
@@ -70,14 +70,14 @@ test("[TXN-113] [T-32] waitMs is split across requests whose wait_timeout is at 
     const client = await openRecording(fixture);
     const txn = await begin(fixture, client, { fairLocking });
     client.sent.length = 0;
-    const { error, tookMs } = await settle(fixture, txn.lock(["a"], { waitMs: 2_500 }));
+    const { error, elapsedMs } = await settle(fixture, txn.lock(["a"], { waitMs: 2_500 }));
     assert.ok(error instanceof LockWaitTimeoutError);
-    assert.equal(tookMs, 2_500);
+    assert.equal(elapsedMs, 2_500);
     const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
     assert.deepEqual(waits, [1_000n, 1_000n, 500n]);
     client.sent.length = 0;
     // Rounds up to 1 ms, because 0 selects the store's default timeout.
-    assert.equal((await settle(fixture, txn.lock(["a"], { waitMs: 0.2 }))).tookMs, 1);
+    assert.equal((await settle(fixture, txn.lock(["a"], { waitMs: 0.2 }))).elapsedMs, 1);
     assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [1n]);
     await clock.run(txn.rollback());
     await clock.run(holder.rollback());
@@ -92,10 +92,10 @@ test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async (
   const client = await openRecording(fixture);
   const txn = await begin(fixture, client);
   client.sent.length = 0;
-  const { error, tookMs } = await settle(fixture, txn.lock(["a"], { timeoutMs: 1_400 }));
+  const { error, elapsedMs } = await settle(fixture, txn.lock(["a"], { timeoutMs: 1_400 }));
   assert.ok(TikvError.is(error));
   assert.equal(error.kind, "timeout");
-  assert.equal(tookMs, 1_400);
+  assert.equal(elapsedMs, 1_400);
   // The last waits are shortened so that the store reports the lock holder before the call times out.
   const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
   assert.deepEqual(waits, [1_000n, 300n, 50n, 50n]);
@@ -139,7 +139,7 @@ test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
   await clock.run(txn.lock(["b"], { waitMs: 0 }));
   assert.deepEqual(statusChecks(client), [holder.startTs]);
   assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [-1n, -1n]);
-  // The dead transaction's other pessimistic locks in the region are released too.
+  // The crashed transaction's other pessimistic locks in the region are released too.
   assert.deepEqual(await locksIn(fixture, client), [`b@${txn.startTs}`]);
   await clock.run(txn.rollback());
 });
@@ -206,9 +206,9 @@ test("[TXN-117] [T-33] a waiter skips CheckTxnStatus if the lock was updated les
     const client = await openRecording(fixture, { interceptors: [withLockUpdateAge(ms)] });
     const txn = await begin(fixture, client);
     client.sent.length = 0;
-    const { error, tookMs } = await settle(fixture, txn.lock(["a"], { waitMs: 2_000 }));
+    const { error, elapsedMs } = await settle(fixture, txn.lock(["a"], { waitMs: 2_000 }));
     assert.ok(error instanceof LockWaitTimeoutError);
-    assert.equal(tookMs >= 2_000 && tookMs < 2_200, true, `${tookMs}`);
+    assert.equal(elapsedMs >= 2_000 && elapsedMs < 2_200, true, `${elapsedMs}`);
     assert.equal(statusChecks(client).length > 0, isChecked, `${ms}`);
     // The wait happens in the store, so the client sends few requests.
     assert.ok(client.bodies("KvPessimisticLock").length <= 4);

@@ -257,7 +257,7 @@ test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader avoids a leader with
   fixture.takeCounts();
   await fixture.get("k", snapshotOptions);
   assert.equal(fixture.takeCounts()[0], 0);
-  // The client refreshes the slow score after a while.
+  // The client refreshes the slow score periodically.
   cluster.setSlowScore(1n, 1);
   await clock.advance(15_000);
   await fixture.get("k", snapshotOptions);
