@@ -13,7 +13,7 @@
 //   reader.ts          adds cursors, and holds a GC barrier at the reader's position
 //
 // A span goes from `idle` through `locating` to `active`. A region error or timeout returns it to `idle`, and
-// it resubscribes from its own resolved timestamp after a backoff. It is `parked` while the buffer has no room.
+// it resubscribes from its own resolved timestamp after a backoff. It is `parked` while the buffer is full.
 // The feed as a whole is `running`, `paused` for a slow reader, or `abandoned` in favor of polling.
 //
 // Invariants:
@@ -23,8 +23,8 @@
 //   therefore complete within the ranges, and ordered by (commitTs, startTs).
 // - TiKV delivers at least once, and duplicates are dropped. A commit at or before the feed's resolved
 //   timestamp cannot be delivered in order, so it ends the feed with an `OutOfOrderError`.
-// - The streams are always drained. A backlog beyond `maxBytes` spills to disk, or is dropped after a horizon
-//   timestamp and fetched again; no span advances past the horizon until then.
+// - The streams are always drained. A backlog beyond `maxBytes` spills to disk, or is dropped after a cutoff
+//   timestamp and fetched again; no span advances past the cutoff until then.
 // - The results of a scan are released only after PD confirms that GC has not passed the scan's checkpoint.
 
 import { onAborted } from "../async/sync/abort.ts";

@@ -13,10 +13,10 @@ import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_f
 import type { MemoryQuota } from "./row_matcher.ts";
 
 /**
- * The reason for a watch's snapshot read: the initial state (`first`), a new commit (`prompt`), or a stalled
+ * The reason for a watch's snapshot read: the initial state (`initial`), a new commit (`commit`), or a stalled
  * feed (`poll`).
  */
-export type SnapshotReason = "first" | "prompt" | "poll";
+export type SnapshotReason = "initial" | "commit" | "poll";
 
 /**
  * State shared by all feeds of one client and data mode, so that cluster load does not grow with the number
@@ -29,8 +29,8 @@ export class FeedHub {
    * stalled region do not delay the start of other watches.
    */
   readonly readSemaphores: Readonly<Record<SnapshotReason, Semaphore>> = {
-    first: new Semaphore(MAX_READS),
-    prompt: new Semaphore(MAX_READS),
+    initial: new Semaphore(MAX_READS),
+    commit: new Semaphore(MAX_READS),
     poll: new Semaphore(MAX_READS),
   };
   readonly #deps: FeedDependencies;

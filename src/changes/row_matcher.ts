@@ -7,6 +7,7 @@ import * as compact from "../../gen/compact.ts";
 import { Event_LogType, type Event_Row, Event_Row_OpType } from "../../gen/cdcpb_pb.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { KeyMap } from "../bytes/key_map.ts";
+import { EMPTY } from "../bytes/concat.ts";
 
 /** A committed change of one encoded key. */
 export interface RowChange {
@@ -216,8 +217,8 @@ function copyRow(row: Event_Row, hasValues: boolean): Event_Row {
   return {
     ...row,
     key: row.key.slice(),
-    value: hasValues ? row.value.slice() : NO_BYTES,
-    oldValue: hasValues ? row.oldValue.slice() : NO_BYTES,
+    value: hasValues ? row.value.slice() : EMPTY,
+    oldValue: hasValues ? row.oldValue.slice() : EMPTY,
   };
 }
 
@@ -227,6 +228,5 @@ function rowSize({ key, value, oldValue }: Event_Row): number {
 
 /** The heap overhead of an unmatched row, including its map entry. */
 const ROW_OVERHEAD_BYTES = 800;
-const NO_BYTES = new Uint8Array(0);
 /** Marks a key with several prewrites whose order is unknown. */
 const AMBIGUOUS: Event_Row = create(compact.cdcpb_Event_Row);

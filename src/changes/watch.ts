@@ -138,7 +138,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
 
   async next(): Promise<WatchedState<V>> {
     const { reader } = this.#options;
-    if (this.#ts === undefined) return this.#state(await this.#read("first"));
+    if (this.#ts === undefined) return this.#state(await this.#read("initial"));
     for (;;) {
       // Drain buffered events before a snapshot read: that frees the buffer and advances the GC barrier.
       const event = this.#needsRead && !reader.hasMore ? undefined : await reader.nextOrStall();
@@ -170,7 +170,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   }
 
   async #poll(): Promise<void> {
-    const kind = this.#needsRead ? "prompt" : "poll";
+    const kind = this.#needsRead ? "commit" : "poll";
     this.#needsRead = false;
     try {
       await this.#read(kind);
@@ -183,7 +183,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   /** Replaces the state with a snapshot. The state is unchanged if the read fails. */
   async #read(kind: SnapshotReason): Promise<Timestamp> {
     const { reader, watchTarget: { keys, ranges }, context, signal } = this.#options;
-    const ts = kind === "first" ? reader.startTs : undefined;
+    const ts = kind === "initial" ? reader.startTs : undefined;
     const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#abortController.signal) });
     const values = new KeyMap<Uint8Array>();
     const permit = await reader.acquireReadPermit(kind, this.#abortController.signal);

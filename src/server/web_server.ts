@@ -37,13 +37,13 @@ type AnyResponse = ServerResponse | Http2ServerResponse;
 /** Serves requests; resolves when the port is bound. */
 export async function listenWeb(handler: WebHandler, options: WebListenOptions): Promise<WebListener> {
   const { host = "127.0.0.1", port = 0, tls, maxBodyBytes, reject, clock = systemClock } = options;
-  const ending = new AbortController();
+  const shutdown = new AbortController();
   const inFlight = new Set<Promise<void>>();
   const sockets = new Set<Socket>();
   const sessions = new Map<ServerHttp2Session, Promise<void>>();
-  const idle = new IdleSockets(clock);
+  const idleSockets = new IdleSockets(clock);
   const serve = (request: AnyRequest, response: AnyResponse): void => {
-    const exchangeOptions = { handler, maxBodyBytes, reject, idle, ending: ending.signal };
+    const exchangeOptions = { handler, maxBodyBytes, reject, idleSockets, shutdownSignal: shutdown.signal };
     // After the response headers, an error can only be signalled by aborting the response.
     const handling = exchange(request, response, exchangeOptions).catch(() => void response.destroy())
       .finally(() => inFlight.delete(handling));
@@ -67,7 +67,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   });
   acceptor.on("connection", (socket) => {
     sockets.add(socket);
-    idle.add(socket);
+    idleSockets.add(socket);
     socket.setNoDelay(true);
     socket.on("error", () => {});
     socket.once("close", () => sockets.delete(socket));
@@ -81,7 +81,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   };
   const shutDown = async (timeoutMs: number): Promise<void> => {
     const closedPromise = new Promise<void>((resolve) => void acceptor.close(() => resolve()));
-    ending.abort();
+    shutdown.abort();
     await waitForAll(inFlight, timeoutMs);
     // A client that writes to a closed connection may lose its unread responses, so send GOAWAY first.
     for (const session of sessions.keys()) if (!session.destroyed) session.goaway(0, MAX_STREAM_ID);
@@ -100,8 +100,8 @@ interface WebExchangeOptions {
   readonly handler: WebHandler;
   readonly maxBodyBytes: number;
   readonly reject: WebListenOptions["reject"];
-  readonly idle: IdleSockets;
-  readonly ending: AbortSignal;
+  readonly idleSockets: IdleSockets;
+  readonly shutdownSignal: AbortSignal;
 }
 
 /** Resolves when the response is sent or the client disconnects. */
@@ -119,21 +119,21 @@ async function exchange(
   });
   request.on("error", () => {});
   response.on("error", () => {});
-  const signal = AbortSignal.any([disconnect.signal, exchangeOptions.ending]);
+  const signal = AbortSignal.any([disconnect.signal, exchangeOptions.shutdownSignal]);
   const head = toRequestHead(request);
   const rejection = exchangeOptions.reject?.(head);
   // Read and discard a rejected request's body, so that the connection can be reused.
   const body = await readBody(request, rejection === undefined ? exchangeOptions.maxBodyBytes : 0);
-  if (body === "cut" || disconnect.signal.aborted) return;
+  if (body === "truncated" || disconnect.signal.aborted) return;
   if (rejection === undefined) {
-    const release = exchangeOptions.idle.suspendTimeout(request.socket);
+    const release = exchangeOptions.idleSockets.suspendTimeout(request.socket);
     // Only HTTP/1.1 restarts the idle timeout. An HTTP/2 client reuses a single connection, and closing it
     // could race with a write.
     if (request.httpVersionMajor === 1) void closedPromise.then(release);
   }
   const result = rejection !== undefined
     ? rejection
-    : exchangeOptions.ending.aborted
+    : exchangeOptions.shutdownSignal.aborted
     ? new Response("The server is shutting down", { status: 503 })
     : body === "too large"
     ? new Response(`The body has more than ${exchangeOptions.maxBodyBytes} bytes`, { status: 413 })
@@ -141,7 +141,7 @@ async function exchange(
   if (disconnect.signal.aborted) return void await result.body?.cancel();
   const responseHeaders: Record<string, string> = Object.fromEntries(result.headers);
   // Only HTTP/1.1 announces the close in a header.
-  if (exchangeOptions.ending.aborted && request.httpVersionMajor === 1) {
+  if (exchangeOptions.shutdownSignal.aborted && request.httpVersionMajor === 1) {
     responseHeaders["connection"] = "close";
   }
   // The two response types have the same methods but no common type.
@@ -192,7 +192,7 @@ async function pipeBody(
  * Reads the whole body. A truncated one is discarded, because its prefix may be a valid but different
  * message.
  */
-function readBody(request: AnyRequest, maxBytes: number): Promise<Uint8Array | "too large" | "cut"> {
+function readBody(request: AnyRequest, maxBytes: number): Promise<Uint8Array | "too large" | "truncated"> {
   return new Promise((resolve) => {
     const chunks: Uint8Array[] = [];
     let length = 0;
@@ -202,8 +202,8 @@ function readBody(request: AnyRequest, maxBytes: number): Promise<Uint8Array | "
       chunks.length = 0;
       resolve("too large");
     });
-    request.on("end", () => resolve(request.aborted ? "cut" : joinBytes(chunks)));
-    request.on("close", () => resolve("cut"));
+    request.on("end", () => resolve(request.aborted ? "truncated" : joinBytes(chunks)));
+    request.on("close", () => resolve("truncated"));
   });
 }
 

@@ -5,7 +5,7 @@
 import * as compact from "../../../gen/compact.ts";
 import type { GCState } from "../../../gen/pdpb_pb.ts";
 import { nameOf } from "../../bytes/utf8.ts";
-import { NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
+import { MAX_KEYSPACE_ID, NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { assertValidTs, checkTimeout } from "../../config/checks.ts";
 import { GC_STATES } from "../../rpc/capabilities.ts";
@@ -599,5 +599,3 @@ const BARRIER_SCHEMA = schema.object<PdGcBarrier>({
   ttlMs: schema.asGiven<number>((name, ttlMs) => ttlMs === Infinity || checkTimeout(name, ttlMs)).required(),
 });
 const BARRIER_OPTIONS = schema.call<PdGcBarrierOptions>({ isGlobal: schema.boolean.default(false).orNull() });
-
-const MAX_KEYSPACE_ID = 0xff_ffff;

@@ -7,6 +7,7 @@ import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
 import type { PdCall, PdConnection, PdOperationRunner } from "../connection/connection.ts";
 import { checkNumber } from "../../config/checks.ts";
 import type { CallOptions } from "../../types.ts";
+import { MAX_KEYSPACE_ID } from "../../codec/keyspace.ts";
 
 /** The state of a keyspace. It advances one state at a time, and can return from `"disabled"` to `"enabled"`. */
 export type PdKeyspaceState = "enabled" | "disabled" | "archived" | "tombstone";
@@ -201,7 +202,6 @@ function checkKeyspaceId(id: number): number {
   return checkNumber("id", id, { min: 0, max: MAX_KEYSPACE_ID, isWhole: true });
 }
 
-const MAX_KEYSPACE_ID = 0xff_ffff;
 const PAGE_SIZE = 100;
 
 /** In the order of `keyspacepb.KeyspaceState`. */

@@ -10,6 +10,7 @@ import { TikvError } from "../../errors.ts";
 import type { PdMeta } from "./meta.ts";
 import type { PdConnection, PdOperationCall } from "../connection/connection.ts";
 import type { PdRegion } from "./region.ts";
+import { MAX_TS } from "../../types.ts";
 
 /** Rejects unless the view's key encoding is known to match the cluster's data mode. */
 export type KeyModeCheck = (call: PdOperationCall) => Promise<void>;
@@ -95,5 +96,3 @@ export async function hasTransactionalKeys(
   return error.locked !== undefined ||
     /storage(_api_version)?: V2/.test(error.abort);
 }
-
-const MAX_TS = 0xffff_ffff_ffff_ffffn;

@@ -2,6 +2,7 @@
 
 import { TikvError } from "../../errors.ts";
 import { ProtoWriter } from "../../bytes/writer.ts";
+import { LENGTH_DELIMITED, VARINT } from "../commands/wire_fields.ts";
 
 /** A `BatchCommandsResponse` with its oversized responses removed. */
 export interface FilteredBatch {
@@ -99,9 +100,7 @@ function malformedError(reason: string): TikvError {
   return new TikvError("protocol", `Cannot read the batch: ${reason}`);
 }
 
-const VARINT = 0;
 const FIXED64 = 1;
-const LENGTH_DELIMITED = 2;
 const FIXED32 = 5;
 const MAX_VARINT_BYTES = 10;
 /** Field 1 of `BatchCommandsResponse`. */

@@ -10,6 +10,7 @@ import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../t
 import { type BatchEntry, type EntryContainer, EntryTable } from "./entry.ts";
 import { OversizedBatchFilter } from "./oversized_batch.ts";
 import { BatchResponses, writeBatchRequest } from "./wire.ts";
+import { LENGTH_DELIMITED } from "../commands/wire_fields.ts";
 
 export interface BatchStreamOwner {
   /** Responses were delivered, which frees in-flight capacity. */
@@ -420,8 +421,6 @@ const GRACE_MS = 100;
 const MAX_EXECUTION_MS = 60_000;
 /** Maximum number of expired IDs to track. Responses to older commands are reported as unknown. */
 const MAX_EXPIRED_IDS = 16_384;
-
-const LENGTH_DELIMITED = 2;
 
 /** Approximate number of microtasks from resolving a scan response until its caller resumes. */
 const YIELD_MICROTASKS = 24;

@@ -7,6 +7,7 @@ import { Chunks, chunksOf, type EncodedMessage, flatten, MIN_CHUNK_BYTES } from 
 import { concatBytes } from "../../bytes/concat.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
 import { ProtoWriter, varintSize } from "../../bytes/writer.ts";
+import { LENGTH_DELIMITED, VARINT } from "../commands/wire_fields.ts";
 
 export interface BatchItem {
   readonly id: number;
@@ -140,9 +141,6 @@ export function readHealthFeedback(bytes: Uint8Array): HealthFeedback {
 
 /** Maximum overhead per request: tags, lengths and ID. */
 const ITEM_BYTES = 48;
-
-const VARINT = 0;
-const LENGTH_DELIMITED = 2;
 
 const CONTEXT_TAG = 1 << 3 | LENGTH_DELIMITED;
 const REQUESTS_TAG = 1 << 3 | LENGTH_DELIMITED;

@@ -7,6 +7,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
+import { LENGTH_DELIMITED, VARINT } from "./wire_fields.ts";
 
 /** A response with execution details, encoded or decoded. */
 export interface MeasuredResponse {
@@ -61,8 +62,6 @@ function seek(reader: ProtoReader, targetTag: number): boolean {
   return false;
 }
 
-const VARINT = 0;
-const LENGTH_DELIMITED = 2;
 /** The total RPC time and KV read time fields, in `time_detail_v2` and in the older `time_detail`. */
 const TOTAL_NS: FieldPath = [4, 5];
 const LEGACY_TOTAL_NS: FieldPath = [1, 4];

@@ -12,6 +12,7 @@ import type { ApiVersionName } from "../../codec/keyspace.ts";
 import { COMMIT_TIMESTAMPS, SHARED_LOCKS } from "../capabilities.ts";
 import type { Capability } from "../server_version.ts";
 import type { MutationBody, PessimisticLockBody, PrewriteBody } from "./bodies.ts";
+import { MAX_TS } from "../../types.ts";
 
 type Mutations = readonly { readonly op?: Op | undefined }[];
 
@@ -130,9 +131,6 @@ function allowedOps(mutations: Mutations, allowed: ReadonlySet<Op>): string | un
 
 /** The maximum scan limit. Even this value makes TiKV preallocate a few GiB. */
 const MAX_SCAN_LIMIT = 2 ** 24;
-
-/** The sentinel for "latest", which TiKV always accepts. */
-const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
 /**
  * One second. Commit timestamps and versions reported by stores may be ahead of this client's last timestamp,

@@ -321,7 +321,7 @@ export interface PipeConfig {
   /** Schedules an asynchronous delivery. */
   defer(deliver: () => void): void;
   /** While true, messages stay queued, as in a socket buffer. */
-  isHeld(): boolean;
+  isPaused(): boolean;
 }
 
 /** One direction of an in-memory stream. Delivers items asynchronously and in order. */
@@ -382,7 +382,7 @@ class Pipe<T> {
     this.#isScheduled = false;
     this.#timer = undefined;
     try {
-      while (this.#head < this.#queue.length && !this.#link.isHeld()) {
+      while (this.#head < this.#queue.length && !this.#link.isPaused()) {
         if ((this.#arrivalTimes[this.#head] ?? 0) > this.#link.clock.now()) break;
         const item = this.#queue[this.#head] as T;
         this.#head++;
@@ -395,7 +395,7 @@ class Pipe<T> {
       }
     } finally {
       // Keep delivering even if the receiver threw.
-      if (!this.#link.isHeld()) this.#schedule();
+      if (!this.#link.isPaused()) this.#schedule();
     }
   };
 }

@@ -242,11 +242,11 @@ class MemoryTransport implements Transport {
     const host = this.#getHost(address);
     const { clock } = this.#environment;
     const { latencyMs = () => 0, copiesMessages = false, windowMessages = Infinity } = this.#options;
-    const isHeld = (): boolean => host.state === "silent";
+    const isPaused = (): boolean => host.state === "silent";
     const createPipeConfig = (direction: MemoryLink["direction"]) => {
       const memoryLink: MemoryLink = { address, direction };
       const defer = (deliver: () => void): void => this.#scheduler.defer(deliver);
-      return { clock, delayMs: () => latencyMs(memoryLink), defer, isHeld };
+      return { clock, delayMs: () => latencyMs(memoryLink), defer, isPaused };
     };
     link = {
       request: createPipeConfig("request"),
