@@ -2,7 +2,7 @@
 
 import type { StepTimes, StoreTimes } from "./async/operation/call_times.ts";
 import { copyBytes } from "./bytes/concat.ts";
-import { jsonFieldsOf } from "./bytes/json_form.ts";
+import { toJsonObject } from "./bytes/json_form.ts";
 import type { CallOptions, Timestamp } from "./types.ts";
 
 /**
@@ -146,7 +146,7 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
 
   /** Serializes the error and its causes, with 64-bit integers as strings. Omits keys and the stack. */
   toJSON(): Record<string, unknown> {
-    return jsonOf(this, MAX_CAUSES);
+    return serializeError(this, MAX_CAUSES);
   }
 
   /**
@@ -168,11 +168,11 @@ export function kindOf(error: unknown): ErrorKind | "other" {
   return TikvError.is(error) ? error.kind : "other";
 }
 
-function jsonOf(error: TikvError, depth: number): Record<string, unknown> {
+function serializeError(error: TikvError, depth: number): Record<string, unknown> {
   const { name, message, cause } = error;
-  const fields = { name, message, ...jsonFieldsOf(error) };
+  const fields = { name, message, ...toJsonObject(error) };
   if (cause === undefined || depth === 0) return fields;
-  if (cause instanceof TikvError) return { ...fields, cause: jsonOf(cause, depth - 1) };
+  if (cause instanceof TikvError) return { ...fields, cause: serializeError(cause, depth - 1) };
   const isError = cause instanceof Error;
   return { ...fields, cause: isError ? { name: cause.name, message: cause.message } : String(cause) };
 }
@@ -528,7 +528,7 @@ export type AnyTikvError = {
  * Copies a shared error, so that each caller can add its own context. Subclasses with extra fields are never
  * shared, and are returned unchanged.
  */
-export function copyOf<E>(error: E): E | TikvError {
+export function cloneError<E>(error: E): E | TikvError {
   if (!(error instanceof TikvError)) return error;
   const { kind, message, cause, context } = error;
   if (error.constructor === TikvError) return new TikvError(kind, message, { cause, context });

@@ -11,10 +11,10 @@ export type StoreId = bigint;
 
 /** Composes a {@linkcode Timestamp} from Unix milliseconds, rounded down, and a logical counter. */
 export function timestampOf(physicalMs: number | bigint, logical: number | bigint = 0n): Timestamp {
-  return ((integerOf("physicalMs", physicalMs) << 18n) + integerOf("logical", logical)) as Timestamp;
+  return ((toBigInt("physicalMs", physicalMs) << 18n) + toBigInt("logical", logical)) as Timestamp;
 }
 
-function integerOf(name: string, value: number | bigint): bigint {
+function toBigInt(name: string, value: number | bigint): bigint {
   if (typeof value === "bigint") return value;
   if (Number.isFinite(value)) return BigInt(Math.floor(value));
   throw new RangeError(`Cannot use ${value} as "${name}": expected a finite number or a bigint`);

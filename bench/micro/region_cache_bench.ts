@@ -10,7 +10,7 @@
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { systemEnvironment } from "../../src/async/time/clock.ts";
-import { peerOf, Region } from "../../src/region/cache/region.ts";
+import { Region, toPeerInit } from "../../src/region/cache/region.ts";
 import { RegionCache } from "../../src/region/cache/regions.ts";
 import { RegionLoader } from "../../src/region/cache/loader.ts";
 import { CachedStore } from "../../src/region/cache/store.ts";
@@ -89,7 +89,7 @@ function regionAt(index: number): Region {
     pendingPeers: [],
   };
   const ofRegion = peers.map((peer) =>
-    peerOf(peer, stores[Number(peer.storeId) - 1] ?? new CachedStore(peer.storeId))
+    toPeerInit(peer, stores[Number(peer.storeId) - 1] ?? new CachedStore(peer.storeId))
   );
   return new Region({ meta, peers: ofRegion, leaderIndex: 0 });
 }

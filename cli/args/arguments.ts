@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Splits a command line into options and positional arguments. Values are kept verbatim.
 
-import { nearestName } from "../../src/config/checks.ts";
+import { closestName } from "../../src/config/checks.ts";
 
 /** Invalid usage; the process exits with code 2. */
 export class UsageError extends Error {}
@@ -89,6 +89,6 @@ function assertValidUtf8(arg: string): void {
 
 /** Returns `, did you mean …?` if a known name is similar, or an empty string. */
 export function didYouMean(name: string, knownNames: readonly string[], prefix = ""): string {
-  const nearest = nearestName(name, new Set(knownNames));
+  const nearest = closestName(name, new Set(knownNames));
   return nearest === undefined ? "" : `, did you mean "${prefix}${nearest}"?`;
 }

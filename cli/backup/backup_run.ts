@@ -7,7 +7,7 @@ import { type Client, physicalMsOf, TikvError, type Timestamp } from "../../mod.
 import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { OutOfOrderError } from "../../src/changes/feed_error.ts";
 import type { ChangeReader, ReaderOptions } from "../../src/changes/reader.ts";
-import { internalsOf } from "../../src/client/internals.ts";
+import { getInternals } from "../../src/client/internals.ts";
 import { formatDuration, formatTime } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
@@ -42,7 +42,7 @@ export async function openFeed(
   range: KeyRange,
   options: ReaderOptions & { readonly signal: AbortSignal },
 ): Promise<ChangeReader> {
-  const feeds = await internalsOf(client).feeds?.();
+  const feeds = await getInternals(client).feeds?.();
   if (feeds === undefined) throw new TypeError("The client has no change feed");
   return await feeds.startReader([range], options, options.signal);
 }

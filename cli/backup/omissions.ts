@@ -3,7 +3,7 @@
 // the prefix omits those keys.
 
 import type { CallOptions, Client } from "../../mod.ts";
-import { covers, type KeyRange, underPrefix } from "../../src/bytes/key_range.ts";
+import { covers, type KeyRange, prefixRange } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
 import { formatRange } from "../args/options.ts";
 import type { Omission } from "./manifest.ts";
@@ -42,7 +42,7 @@ export function formatOmission(
 }
 
 function auxiliaryRangeOf(kind: Omission, range: KeyRange): KeyRange {
-  return underPrefix(toBytes(`${kind}/`), range);
+  return prefixRange(toBytes(`${kind}/`), range);
 }
 
 const AUXILIARY_KEY_KINDS = {

@@ -12,8 +12,8 @@ import {
   isEmptyRange,
   isPrefixInput,
   type KeyRange,
+  prefixRange,
   toRange,
-  underPrefix,
 } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../args/arguments.ts";
@@ -142,7 +142,7 @@ function parseKeyMapping(args: CommandLine, manifest: Manifest): RestoreKeyMappi
     startsWith(key, sourcePrefix) ? key.subarray(sourcePrefix.length) : EMPTY;
   return {
     source,
-    target: underPrefix(targetPrefix, { start: stripPrefix(source.start), end: stripPrefix(source.end) }),
+    target: prefixRange(targetPrefix, { start: stripPrefix(source.start), end: stripPrefix(source.end) }),
     rewriteKey: (key) => concatBytes(targetPrefix, stripPrefix(key)),
   };
 }

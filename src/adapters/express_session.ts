@@ -22,7 +22,7 @@
 
 import { microtask } from "../async/time/clock.ts";
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import * as schema from "../config/schema.ts";
 import { EntryStore, STORE_SCHEMA, type StoreOptions } from "./entry_store.ts";
 
@@ -186,7 +186,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     }
 
     #nowMs(): number {
-      const { clusterTimeMs, environment } = internalsOf(this.#sessions.client);
+      const { clusterTimeMs, environment } = getInternals(this.#sessions.client);
       return clusterTimeMs() ?? environment.clock.wallNow();
     }
 
@@ -194,7 +194,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
       // Call back in a microtask, so that an exception in the callback is not reported as a store error.
       work.then((result) => microtask(() => callback?.(null, result)), (error) => {
         if (typeof callback === "function") microtask(() => callback(error));
-        else {internalsOf(this.#sessions.client).warn(
+        else {getInternals(this.#sessions.client).warn(
             "Error in a session store call without a callback",
             error,
           );}

@@ -33,7 +33,7 @@
  */
 
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
@@ -242,7 +242,7 @@ class KeyvAdapter implements KeyvStore {
     const message = "Keyv instances with different namespaces share this store, so clear() is ambiguous: " +
       "call createKeyvStore() once for each";
     // Also log it: by default Keyv 5 turns the error into an event, which is easy to miss.
-    internalsOf(this.#store.client).warn(message);
+    getInternals(this.#store.client).warn(message);
     throw new TikvError("misuse", message);
   }
 }

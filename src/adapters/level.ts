@@ -30,7 +30,7 @@ import { checkMethods } from "../config/checks.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { Entry } from "../types.ts";
 import { waitForWrites, writeQueueOf } from "./writes.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { structured } from "../codec/structured.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
@@ -355,7 +355,7 @@ async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<voi
     progress = await client.transaction((txn) => copyPage(txn, prefix), options);
   } while (!progress.isDone);
   if (progress.copied === 0) return;
-  internalsOf(client).warn(
+  getInternals(client).warn(
     `Copied ${progress.copied} Level entries from "${DEFAULT_PREFIX}" to "${prefix}": an earlier release ignored "prefix"`,
   );
 }

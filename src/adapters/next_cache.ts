@@ -20,7 +20,7 @@ import { joinBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { EntryStore, STORE_SCHEMA, type StoreOptions } from "./entry_store.ts";
@@ -102,7 +102,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
   // Treat a failed read as a miss: Next.js then renders the page, whereas a rejection produces an error page.
   const treatAsMiss = (error: unknown): undefined => {
     if (!TikvError.is(error)) throw error;
-    internalsOf(client).warn("A read of the Next.js cache failed and is treated as a miss", error);
+    getInternals(client).warn("A read of the Next.js cache failed and is treated as a miss", error);
   };
   const write = async (key: string, pending: Promise<NextCacheEntry>): Promise<void> => {
     const { value, ...entry } = await pending;

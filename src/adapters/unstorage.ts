@@ -37,7 +37,7 @@ import { checkNumber } from "../config/checks.ts";
 import type { Timestamp } from "../types.ts";
 import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
 import { Deadline } from "../async/time/deadline.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";
 import type { ChangeEvent } from "../changes/changes.ts";
 
@@ -211,7 +211,7 @@ class KeyWatch {
 
   async #consumeFeed(onOpen: () => void): Promise<void> {
     const { signal } = this.#abortController;
-    const { warn, environment: { clock } } = internalsOf(this.#client);
+    const { warn, environment: { clock } } = getInternals(this.#client);
     let since: Timestamp | string | undefined;
     let failures = 0;
     while (!signal.aborted) {
@@ -268,7 +268,9 @@ class KeyWatch {
   #deliver(event: KeyEvent, key: string): void {
     this.#deliveryChain = this.#deliveryChain
       .then(() => this.#abortController.signal.aborted || this.#callback(event, key))
-      .catch((error) => internalsOf(this.#client).warn(`A watch callback of "${this.#prefix}" threw`, error));
+      .catch((error) =>
+        getInternals(this.#client).warn(`A watch callback of "${this.#prefix}" threw`, error)
+      );
   }
 }
 

@@ -3,7 +3,7 @@
 // instead of conflicting.
 
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { WriteQueue } from "../txn/write_queue.ts";
 
@@ -16,7 +16,7 @@ export interface AdapterWrite {
 export function writeQueueOf(client: Client): WriteQueue<AdapterWrite, unknown> {
   const queue = QUEUES.get(client) ?? new WriteQueue<AdapterWrite, unknown>(client, {
     apply: applyInOrder,
-    draining: internalsOf(client).draining,
+    draining: getInternals(client).draining,
     sizeOf: ({ sizeBytes }) => sizeBytes,
     // Conflicts with other processes are retried until the timeout.
     transaction: { maxAttempts: Infinity },

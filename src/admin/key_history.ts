@@ -2,8 +2,8 @@
 // Reads the MVCC versions and the lock of one key.
 
 import { type MvccInfo, Op } from "../../gen/kvrpcpb_pb.ts";
-import { withNestedJson } from "../bytes/json_form.ts";
-import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
+import { attachToJsonDeep } from "../bytes/json_form.ts";
+import { deepCopy, toBytesCopy } from "../bytes/ownership.ts";
 import { type KeyInput } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
@@ -64,7 +64,7 @@ export async function readKeyHistory(
   options?: CallOptions,
 ): Promise<KeyHistory> {
   checkCallOptions(options);
-  const key = toOwnBytes(input);
+  const key = toBytesCopy(input);
   assertKeySize(session.settings, key);
   return await runOperation(session, { name: "keyHistory", options, defaults }, async (operation) => {
     const { routing } = session;
@@ -74,7 +74,7 @@ export async function readKeyHistory(
     if (info === undefined) {
       throw new TikvError("protocol", "Cannot read the history: the response has no MVCC info");
     }
-    return withNestedJson(copyTree(historyOf(info)));
+    return attachToJsonDeep(deepCopy(historyOf(info)));
   });
 }
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The checksum of a range at one timestamp, computed by the stores.
 
-import { withJson } from "../bytes/json_form.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import { type RangeInput, toRange } from "../bytes/key_range.ts";
 import * as schema from "../config/schema.ts";
-import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
+import { longCallOptions, runOperation } from "../observe/lifecycle.ts";
 import { SnapshotContext } from "../txn/snapshot/snapshot_context.ts";
 import { computeChecksum } from "../txn/snapshot/snapshot_checksum.ts";
 import { checkReadTs, txnSnapshotSettings } from "../txn/snapshot/snapshot_options.ts";
@@ -51,12 +51,12 @@ export async function checksumRange(
   const { ts: requestedTs } = OPTIONS.ofCall(options);
   const range = toRange(input);
   const { session, defaults, keyPrefix } = context;
-  const start = startOfLongCall(session, { name: "ranges.checksum", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.checksum", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const ts = requestedTs ?? await session.oracle.timestamp(operation);
     const snapshot = new SnapshotContext(context, ts, txnSnapshotSettings(undefined, undefined));
     snapshot.assertFixedTs("checksum a range");
-    return withJson({ ...await computeChecksum(snapshot, { range, keyPrefix }, operation), ts });
+    return attachToJson({ ...await computeChecksum(snapshot, { range, keyPrefix }, operation), ts });
   });
 }
 

@@ -5,14 +5,14 @@
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { crc64 } from "../bytes/crc64.ts";
-import { withNestedJson } from "../bytes/json_form.ts";
+import { attachToJsonDeep } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import { TikvError, TimeoutError, UnfinishedFlashbackError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import { runSubranges } from "../plan/range_task.ts";
-import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
+import { longCallOptions, runOperation } from "../observe/lifecycle.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
 import type { BarrierRef, BarrierRequest } from "./gc/barriers.ts";
 import { forceResolveRange } from "../txn/locks/lock_scan.ts";
@@ -114,19 +114,19 @@ export async function flashbackRange(
     .ofCall(options);
   const range = boundedRange(input, "flash back");
   const checkpoint = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
-  const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (parent) => {
     // Ignore the undetermined state of individual requests: a flashback error reports the outcome for the
     // whole range.
     const operation = parent.fork({ isolatesUndetermined: true });
     await clock.assertPast(to, operation, "flash a range back to");
-    if (isEmptyRange(range)) return withNestedJson({ regions: 0, beforeTs: to });
+    if (isEmptyRange(range)) return attachToJsonDeep({ regions: 0, beforeTs: to });
     const run: FlashbackRun = { ...context, range, concurrency, to, onProgress };
     const prepared = checkpoint === undefined
       ? await prepare(run, operation)
       : { ...checkpoint, gcBarrier: await acquireResumeBarrier(run, checkpoint.id, operation) };
     const regions = await restore(run, prepared, operation);
-    return withNestedJson({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
+    return attachToJsonDeep({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
   });
 }
 
@@ -139,7 +139,7 @@ export async function cancelFlashback(
   const { session, defaults, barriers } = context;
   const { concurrency = session.routing.concurrency } = CANCEL_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
-  const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.reopen", options, defaults });
   return await runOperation(session, start, async (parent) => {
     // Cancelling a flashback is idempotent and changes no data, so it is never undetermined.
     const operation = parent.fork({ isolatesUndetermined: true });
@@ -217,7 +217,7 @@ async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Pro
       let preparedCount = 0;
       const report = (regions: number): void => {
         preparedCount += regions;
-        run.onProgress?.(withNestedJson({ step: "close", regions: preparedCount, cursor: undefined }));
+        run.onProgress?.(attachToJsonDeep({ step: "close", regions: preparedCount, cursor: undefined }));
       };
       report(0);
       await enterFlashbackState(run, await oracle.timestamp(operation), operation);
@@ -329,7 +329,7 @@ async function restore(
   let regions = 0;
   const report = (delta: number): void => {
     regions += delta;
-    run.onProgress?.(withNestedJson({ step: "restore", regions, cursor }));
+    run.onProgress?.(attachToJsonDeep({ step: "restore", regions, cursor }));
   };
   try {
     report(0);

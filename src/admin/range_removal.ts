@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Physically deletes unused ranges, including all MVCC versions and locks.
 
-import type { Operation, Uncertainty } from "../async/operation/operation.ts";
-import { withNestedJson } from "../bytes/json_form.ts";
+import type { Operation, UndeterminedReason } from "../async/operation/operation.ts";
+import { attachToJsonDeep } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
@@ -11,7 +11,7 @@ import type { PlanStore, StoreTargets } from "../plan/plan.ts";
 import { runSubranges } from "../plan/range_task.ts";
 import { runShards } from "../plan/shard.ts";
 import { serverError } from "../plan/server_error.ts";
-import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
+import { longCallOptions, runOperation } from "../observe/lifecycle.ts";
 import { textErrorOf } from "../region/failure/response_error.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions } from "../types.ts";
@@ -74,12 +74,12 @@ export async function deleteRange(
   const { notifyOnly, ignoreBackups, concurrency = session.routing.concurrency } = DELETE_OPTIONS_SCHEMA
     .ofCall(options);
   const range = boundedRange(input, "delete");
-  const start = startOfLongCall(session, { name: "ranges.delete", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.delete", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const remove = (): Promise<number> =>
       deleteInRegions(session, { range, notifyOnly, concurrency }, operation);
     const removal = { session, backups, range, ignoreBackups, operation };
-    return withNestedJson({ regions: await (notifyOnly ? remove() : guardBackups(removal, remove)) });
+    return attachToJsonDeep({ regions: await (notifyOnly ? remove() : guardBackups(removal, remove)) });
   });
 }
 
@@ -91,15 +91,15 @@ export async function destroyRange(
 ): Promise<DestroyedRange> {
   const { ignoreBackups, concurrency = session.routing.concurrency } = DESTROY_OPTIONS_SCHEMA.ofCall(options);
   const range = boundedRange(input, "destroy");
-  const start = startOfLongCall(session, { name: "ranges.destroy", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.destroy", options, defaults });
   return await runOperation(session, start, async (operation) => {
-    if (isEmptyRange(range)) return withNestedJson({ stores: 0, regions: 0 });
+    if (isEmptyRange(range)) return attachToJsonDeep({ stores: 0, regions: 0 });
     const count = await guardBackups(
       { session, backups, range, ignoreBackups, operation },
       () => destroyOnAllStores({ session, stores }, { range, concurrency }, operation),
     );
     const regions = await deleteInRegions(session, { range, notifyOnly: true, concurrency }, operation);
-    return withNestedJson({ stores: count, regions });
+    return attachToJsonDeep({ stores: count, regions });
   });
 }
 
@@ -114,7 +114,7 @@ async function destroyOnAllStores(
     throw error;
   });
   const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
-  const uncertainties: Uncertainty[] = [];
+  const uncertainties: UndeterminedReason[] = [];
   await runShards(targetStores, async (store, child) => {
     try {
       await destroyOnStore(store, { stores, range }, child);
@@ -185,7 +185,7 @@ async function deleteInRegions(
           range: subrange.range,
           request: ({ start, end }) =>
             routing.sender.request(COMMANDS.KvDeleteRange, { startKey: start, endKey: end, notifyOnly }),
-          take: ({ error }) => {
+          onResponse: ({ error }) => {
             if (error !== "") throw serverError("KvDeleteRange", error);
             regions++;
           },

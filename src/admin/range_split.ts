@@ -2,15 +2,15 @@
 // Splits a range according to its data distribution, and scatters its regions.
 
 import type { Operation } from "../async/operation/operation.ts";
-import { withNestedJson } from "../bytes/json_form.ts";
+import { attachToJsonDeep } from "../bytes/json_form.ts";
 import { isEmptyRange, keyAfter, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
-import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import { checkNames, checkNumber, optionNames } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { PdOperator } from "../pd/metadata/meta.ts";
 import { runPdSubOperation } from "../pd/runner.ts";
 import { runSubranges } from "../plan/range_task.ts";
-import { admittedSession, runOperation, startOfLongCall } from "../observe/lifecycle.ts";
+import { admittedSession, longCallOptions, runOperation } from "../observe/lifecycle.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { CallOptions, Entry, RegionId } from "../types.ts";
 import { waitForScatter } from "./region_splitter.ts";
@@ -69,10 +69,10 @@ export async function splitRange(
   const range = toRange(input);
   const target = checkTarget(splitTarget);
   const { session, defaults } = context;
-  const start = startOfLongCall(session, { name: "ranges.split", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.split", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) {
-      return withNestedJson({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
+      return attachToJsonDeep({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
     }
     const segments = await sampleRange(context, { range, isBySize: target.regions === undefined }, operation);
     const splitKeys = target.regions === undefined
@@ -82,7 +82,7 @@ export async function splitRange(
     const boundaries = [range.start, ...innerKeys, range.end].filter((key) => key.length > 0);
     const ids = await splitAt(context, boundaries, operation);
     const failedRegionIds = shouldScatter ? await scatterRegions(context, ids, operation) : [];
-    return withNestedJson({
+    return attachToJsonDeep({
       boundaries,
       borders: boundaries,
       regions: shouldScatter ? ids.length : 0,
@@ -100,7 +100,7 @@ export async function scatterRange(
   SCATTER_OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
   const { session, meta, defaults } = context;
-  const start = startOfLongCall(session, { name: "ranges.scatter", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.scatter", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const failedRegionIds: RegionId[] = [];
     let regions = 0;
@@ -119,7 +119,7 @@ export async function scatterRange(
         ? undefined
         : { start: end, end: range.end };
     }
-    return withNestedJson({ regions, failedRegionIds });
+    return attachToJsonDeep({ regions, failedRegionIds });
   });
 }
 
@@ -316,7 +316,7 @@ const PAGE_REGIONS = 256;
 const STEP_TIMEOUT_MS = 120_000;
 /** Bounds the segments kept in memory across all regions. */
 const MAX_TOTAL_SEGMENTS = 2 ** 18;
-const TARGET_NAMES = namesOf<SplitTarget>({ regions: true, regionBytes: true });
+const TARGET_NAMES = optionNames<SplitTarget>({ regions: true, regionBytes: true });
 const SCATTER_OPTIONS_SCHEMA = schema.call<ScatterRangeOptions>({});
 const SPLIT_OPTIONS_SCHEMA = schema.call<SplitRangeOptions>({
   scatter: schema.boolean.default(true).orNull(),

@@ -2,7 +2,7 @@
 // Async context (`AsyncLocalStorage`) propagation. Tracers use it to find the parent span, and applications
 // for request-scoped state.
 
-import { HAS_REQUEST_SCOPES, runtimeModule } from "./runtime.ts";
+import { IS_WORKERD, loadBuiltin } from "./runtime.ts";
 
 /** Runs a function in a captured async context. */
 export type ContextRunner = <T>(work: () => T) => T;
@@ -12,7 +12,7 @@ export function captureContext(): ContextRunner {
   return hooks?.snapshot?.() ?? runDirectly;
 }
 
-const hooks = runtimeModule<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
+const hooks = loadBuiltin<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
 
 /**
  * Runs work outside the current async context. Use it for work that outlives the call that started it: such
@@ -21,12 +21,12 @@ const hooks = runtimeModule<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
  * In Cloudflare Workers a snapshot is valid only in the request that took it, and frameworks load modules
  * during a request. So in Workers this function clears only the values of {@linkcode contextVariable}.
  */
-export const runDetached: ContextRunner = HAS_REQUEST_SCOPES ? withoutValues : captureContext();
+export const runDetached: ContextRunner = IS_WORKERD ? runWithoutVariables : captureContext();
 
 /** The values of all {@linkcode ContextVariable}s. */
 const values = hooks && new hooks<ReadonlyMap<object, unknown> | undefined>();
 
-function withoutValues<T>(work: () => T): T {
+function runWithoutVariables<T>(work: () => T): T {
   return values?.getStore() === undefined ? work() : values.run(undefined, work);
 }
 

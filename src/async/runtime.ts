@@ -2,7 +2,7 @@
 // Feature detection for Node, Deno, Bun and Cloudflare Workers.
 
 /** Returns a built-in module without importing it; undefined if the runtime lacks it. */
-export function runtimeModule<T>(name: string): Partial<T> | undefined {
+export function loadBuiltin<T>(name: string): Partial<T> | undefined {
   const runtime = globalThis as {
     readonly process?: { getBuiltinModule?(name: string): Partial<T> | undefined };
   };
@@ -16,13 +16,13 @@ export function runtimeModule<T>(name: string): Partial<T> | undefined {
 const { WebSocketPair } = globalThis as { readonly WebSocketPair?: new () => { 0: { readyState: number } } };
 
 /** Whether the runtime confines I/O to the request that started it. */
-export const HAS_REQUEST_SCOPES: boolean = WebSocketPair !== undefined;
+export const IS_WORKERD: boolean = WebSocketPair !== undefined;
 
 /**
  * Returns a function that checks whether it is called in the current Worker request; undefined in other
  * runtimes.
  */
-export function requestScope(): (() => boolean) | undefined {
+export function captureRequestScope(): (() => boolean) | undefined {
   if (WebSocketPair === undefined) return undefined;
   // Workers have no API that identifies the current request, but an I/O object throws when another request
   // uses it.
@@ -38,7 +38,7 @@ export function requestScope(): (() => boolean) | undefined {
 
 /** Keeps the process alive, without a timer or a socket, until the returned function is called. */
 export function keepProcessAlive(): () => void {
-  if (HAS_REQUEST_SCOPES || typeof MessageChannel === "undefined") return () => {};
+  if (IS_WORKERD || typeof MessageChannel === "undefined") return () => {};
   const { port1, port2 } = new MessageChannel();
   port1.onmessage = () => {};
   return () => {
@@ -59,8 +59,8 @@ export function isPromise(value: unknown): value is Promise<unknown> {
  * Returns the runtime's default for a memory limit, converted from MiB to bytes. Cloudflare Workers need a
  * lower limit, because all requests of an isolate share 128 MB.
  */
-export function memoryDefault(
+export function defaultMemoryLimit(
   { standardMib, workersMib }: { readonly standardMib: number; readonly workersMib: number },
 ): number {
-  return (HAS_REQUEST_SCOPES ? workersMib : standardMib) * 1024 * 1024;
+  return (IS_WORKERD ? workersMib : standardMib) * 1024 * 1024;
 }

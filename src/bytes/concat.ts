@@ -7,7 +7,7 @@ export const EMPTY: Uint8Array = new Uint8Array(0);
  * Whether allocating a short array is cheaper than creating a view. JavaScriptCore stores short arrays
  * inline, so a view costs twice as much as an allocation; in V8 a view costs a tenth as much.
  */
-export const HAS_CHEAP_ARRAYS: boolean = "Bun" in globalThis;
+export const IS_ALLOCATION_CHEAP: boolean = "Bun" in globalThis;
 
 export function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   return joinBytes(parts);

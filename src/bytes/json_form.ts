@@ -4,7 +4,7 @@
 import { hex } from "./hex.ts";
 
 /** Converts each field with {@linkcode toJsonValue}, omitting undefined ones. */
-export function jsonFieldsOf(fields: object): Record<string, unknown> {
+export function toJsonObject(fields: object): Record<string, unknown> {
   const json: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields)) {
     if (value !== undefined) json[name] = toJsonValue(value);
@@ -19,27 +19,27 @@ export function toJsonValue(value: unknown): unknown {
   // Takes precedence over `Buffer.toJSON()`.
   if (value instanceof Uint8Array) return hex(value);
   if ("toJSON" in value && typeof value.toJSON === "function") return value.toJSON();
-  if (value instanceof Map) return jsonFieldsOf(Object.fromEntries(value));
+  if (value instanceof Map) return toJsonObject(Object.fromEntries(value));
   if (value instanceof Error) return { name: value.name, message: value.message };
-  return Array.isArray(value) ? value.map(toJsonValue) : jsonFieldsOf(value);
+  return Array.isArray(value) ? value.map(toJsonValue) : toJsonObject(value);
 }
 
 /**
  * Adds a non-enumerable `toJSON()`, which comparison, cloning and printing ignore (except printing in Bun).
  */
-export function withJson<T extends object>(result: T): T {
+export function attachToJson<T extends object>(result: T): T {
   return Object.defineProperty(result, "toJSON", { value: toJsonMethod });
 }
 
 /**
- * Applies {@linkcode withJson} recursively where needed, so that nested objects can be serialized separately.
+ * Applies {@linkcode attachToJson} recursively where needed, so that nested objects can be serialized separately.
  */
-export function withNestedJson<T>(result: T): T {
+export function attachToJsonDeep<T>(result: T): T {
   if (typeof result !== "object" || result === null) return result;
   if (!Array.isArray(result) && Object.getPrototypeOf(result) !== Object.prototype) return result;
   const children = Object.values(result);
-  for (const child of children) withNestedJson(child);
-  return children.some(needsJsonConversion) ? withJson(result) : result;
+  for (const child of children) attachToJsonDeep(child);
+  return children.some(needsJsonConversion) ? attachToJson(result) : result;
 }
 
 /** Whether `JSON.stringify()` would throw for the value or lose its content. */
@@ -49,5 +49,5 @@ function needsJsonConversion(value: unknown): boolean {
 }
 
 function toJsonMethod(this: object): unknown {
-  return Array.isArray(this) ? this.map(toJsonValue) : jsonFieldsOf(this);
+  return Array.isArray(this) ? this.map(toJsonValue) : toJsonObject(this);
 }

@@ -2,7 +2,7 @@
 
 import { toJsonValue } from "./json_form.ts";
 import { KeyTable } from "./key_table.ts";
-import { youngArray } from "./young_array.ts";
+import { nonPretenuredArray } from "./young_array.ts";
 import { type KeyInput, toBytes } from "./utf8.ts";
 
 /**
@@ -34,10 +34,12 @@ export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends I
 }
 
 /** Inserts a key without a lookup. The key must be absent. */
-export let setNew: <V>(map: KeyMap<V>, key: Uint8Array, value: V) => void;
+export let insertUnchecked: <V>(map: KeyMap<V>, key: Uint8Array, value: V) => void;
 
 /** Returns the map's backing storage, so that hot loops can avoid iterators. */
-export let entriesOf: <V>(map: KeyMap<V>) => { readonly table: KeyTable; readonly values: (V | undefined)[] };
+export let getStorage: <V>(
+  map: KeyMap<V>,
+) => { readonly table: KeyTable; readonly values: (V | undefined)[] };
 
 /**
  * A map with byte string keys, compared by content. A string key is equivalent to its UTF-8 encoding.
@@ -49,8 +51,8 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   #entries = new Entries<V>();
 
   static {
-    setNew = (map, key, value) => map.#append(key, value);
-    entriesOf = (map) => map.#entries;
+    insertUnchecked = (map, key, value) => map.#append(key, value);
+    getStorage = (map) => map.#entries;
   }
 
   constructor(entries: Iterable<readonly [KeyInput, V]> = []) {
@@ -116,7 +118,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   clear(): void {
     const { table } = this.#entries;
     for (let index = 0; index < table.keys.length; index++) table.remove(index);
-    this.#entries = this.#entries.move();
+    this.#entries = this.#entries.compact();
   }
 
   /** Returns a new map with the same keys, in the same order, and transformed values. */
@@ -170,7 +172,9 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   #append(key: Uint8Array, value: V): void {
     const { keys, size } = this.#entries.table;
     // Removed keys leave holes; compact once they are the majority.
-    if (keys.length > MIN_COMPACTION_LENGTH && keys.length > size * 2) this.#entries = this.#entries.move();
+    if (keys.length > MIN_COMPACTION_LENGTH && keys.length > size * 2) {
+      this.#entries = this.#entries.compact();
+    }
     this.#entries.table.add(key);
     this.#entries.values.push(value);
   }
@@ -182,9 +186,9 @@ class Entries<V> {
   /** Parallel to `table.keys`. */
   readonly values: (V | undefined)[];
   /** The storage that replaced this one, for open cursors to follow. */
-  movedTo: Entries<V> | undefined;
+  successor: Entries<V> | undefined;
 
-  constructor(table: KeyTable = new KeyTable(), values: (V | undefined)[] = youngArray()) {
+  constructor(table: KeyTable = new KeyTable(), values: (V | undefined)[] = nonPretenuredArray()) {
     this.table = table;
     this.values = values;
   }
@@ -198,8 +202,8 @@ class Entries<V> {
   }
 
   /** Copies the live entries to new storage. */
-  move(): Entries<V> {
-    const target = this.movedTo = new Entries<V>();
+  compact(): Entries<V> {
+    const target = this.successor = new Entries<V>();
     for (const [index, key] of this.table.keys.entries()) {
       if (key === undefined) continue;
       target.table.add(key);
@@ -229,7 +233,7 @@ class Cursor<V> {
   /** Advances to the next entry. Returns false at the end. */
   next(): boolean {
     this.#index++;
-    for (let target = this.#entries.movedTo; target !== undefined; target = this.#entries.movedTo) {
+    for (let target = this.#entries.successor; target !== undefined; target = this.#entries.successor) {
       // The index after compaction equals the number of visited entries that had not been removed.
       const visitedKeys = this.#entries.table.keys.slice(0, this.#index);
       this.#index = visitedKeys.reduce((count, key) => key === undefined ? count : count + 1, 0);

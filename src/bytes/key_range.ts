@@ -2,9 +2,9 @@
 
 import { compareBytes } from "./compare.ts";
 import { concatBytes, copyBytes, EMPTY } from "./concat.ts";
-import { shortKey } from "./redact.ts";
-import { toOwnBytes } from "./ownership.ts";
-import { type KeyInput, nameOf } from "./utf8.ts";
+import { redactKey } from "./redact.ts";
+import { toBytesCopy } from "./ownership.ts";
+import { describeType, type KeyInput } from "./utf8.ts";
 
 /** The keys from `start` (inclusive) to `end` (exclusive). An empty bound is unbounded. */
 export interface KeyRange {
@@ -53,12 +53,12 @@ export const ALL_KEYS: KeyRange = Object.freeze({ start: EMPTY, end: EMPTY });
  */
 export function toRange(input: RangeInput): KeyRange {
   if (isPrefixInput(input)) {
-    const start = toOwnBytes(input.prefix);
+    const start = toBytesCopy(input.prefix);
     return { start, end: prefixEnd(start) };
   }
-  const start = input.start === undefined ? EMPTY : toOwnBytes(input.start);
-  const end = input.end === undefined ? EMPTY : toOwnBytes(input.end);
-  return orderedRange(start, end);
+  const start = input.start === undefined ? EMPTY : toBytesCopy(input.start);
+  const end = input.end === undefined ? EMPTY : toBytesCopy(input.end);
+  return createRange(start, end);
 }
 
 /**
@@ -69,7 +69,9 @@ export function toRange(input: RangeInput): KeyRange {
 export function isPrefixInput<P, B>(input: PrefixInput<P> | BoundsInput<B>): input is PrefixInput<P> {
   // Iterables (bytes, arrays, maps) have no range fields and would select every key.
   if (typeof input !== "object" || input === null || Symbol.iterator in input) {
-    throw new TypeError(`Cannot use ${nameOf(input)} as a range: expected { prefix } or { start, end }`);
+    throw new TypeError(
+      `Cannot use ${describeType(input)} as a range: expected { prefix } or { start, end }`,
+    );
   }
   for (const field of Object.keys(input)) {
     if (field !== "prefix" && field !== "start" && field !== "end") {
@@ -89,9 +91,9 @@ export function isPrefixInput<P, B>(input: PrefixInput<P> | BoundsInput<B>): inp
 }
 
 /** Creates a range. Throws a `RangeError` if `start` is after a bounded `end`. */
-export function orderedRange(start: Uint8Array, end: Uint8Array): KeyRange {
+export function createRange(start: Uint8Array, end: Uint8Array): KeyRange {
   if (end.length > 0 && compareBytes(start, end) > 0) {
-    const bounds = `start ${shortKey(start, false)}, end ${shortKey(end, false)}`;
+    const bounds = `start ${redactKey(start, false)}, end ${redactKey(end, false)}`;
     throw new RangeError(
       `Cannot use the range: start is after end: ${bounds}; "reverse" does not swap the bounds`,
     );
@@ -140,7 +142,7 @@ export function keyAfter(key: Uint8Array): Uint8Array {
 }
 
 /** Prepends `prefix` to both bounds. An unbounded end becomes the end of the prefix. */
-export function underPrefix(prefix: Uint8Array, range: KeyRange): KeyRange {
+export function prefixRange(prefix: Uint8Array, range: KeyRange): KeyRange {
   return {
     start: concatBytes(prefix, range.start),
     end: range.end.length === 0 ? prefixEnd(prefix) : concatBytes(prefix, range.end),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { equalBytes } from "./compare.ts";
-import { youngArray } from "./young_array.ts";
+import { nonPretenuredArray } from "./young_array.ts";
 import { type KeyInput, toBytes, utf8Encode } from "./utf8.ts";
 
 /**
@@ -27,7 +27,7 @@ export class KeyTable {
 
   /** Creates an empty table, or a copy of `other`. */
   constructor(other?: KeyTable) {
-    this.keys = other === undefined ? youngArray() : other.keys.slice();
+    this.keys = other === undefined ? nonPretenuredArray() : other.keys.slice();
     if (other === undefined) return;
     this.size = other.size;
     this.#slots = other.#slots?.slice();
@@ -64,7 +64,7 @@ export class KeyTable {
   add(key: Uint8Array): number {
     const index = this.keys.push(key) - 1;
     this.size++;
-    if (this.#fallback !== undefined) this.#fallback.set(contentOf(key), index);
+    if (this.#fallback !== undefined) this.#fallback.set(toMapKey(key), index);
     else if (this.#slots !== undefined && this.keys.length <= this.#slots.length >> 2) {
       this.#insertSlot(index);
     } else if (this.keys.length > LINEAR_SEARCH_MAX_KEYS) this.#grow();
@@ -75,7 +75,7 @@ export class KeyTable {
     const key = this.keys[index];
     if (key === undefined) return;
     // The slot stays as a tombstone, so that probe sequences through it remain intact.
-    this.#fallback?.delete(contentOf(key));
+    this.#fallback?.delete(toMapKey(key));
     this.keys[index] = undefined;
     this.size--;
   }
@@ -95,7 +95,7 @@ export class KeyTable {
 
   #findWithoutSlots(key: KeyInput): number {
     const searchKey = typeof key === "string" && isAscii(key) ? key : toBytes(key);
-    if (this.#fallback !== undefined) return this.#fallback.get(contentOf(searchKey)) ?? -1;
+    if (this.#fallback !== undefined) return this.#fallback.get(toMapKey(searchKey)) ?? -1;
     // Most keys differ in their last byte.
     const last = searchKey.length - 1;
     const lastByte = typeof searchKey === "string" ? searchKey.charCodeAt(last) : searchKey[last];
@@ -148,7 +148,7 @@ export class KeyTable {
   #useFallback(): void {
     this.#slots = undefined;
     const fallback = this.#fallback = new Map<string, number>();
-    this.keys.forEach((key, index) => key !== undefined && fallback.set(contentOf(key), index));
+    this.keys.forEach((key, index) => key !== undefined && fallback.set(toMapKey(key), index));
   }
 }
 
@@ -183,7 +183,7 @@ function mixHash(hash: number): number {
  * `TextDecoder` treats "latin1" as windows-1252, which is also injective and ASCII-compatible, so an ASCII
  * string needs no conversion.
  */
-export function contentOf(key: KeyInput): string {
+export function toMapKey(key: KeyInput): string {
   if (typeof key === "string") return isAscii(key) ? key : toLatin1(utf8Encode(key));
   return toLatin1(toBytes(key));
 }

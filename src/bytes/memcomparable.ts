@@ -31,14 +31,14 @@ export function encodeBytes(key: Uint8Array): Uint8Array {
 export function decodeBytes(encoded: Uint8Array): Uint8Array {
   const groups = encoded.length / ENCODED_GROUP_BYTES;
   if (groups === 0 || !Number.isInteger(groups)) {
-    throw malformed(
+    throw malformedError(
       encoded,
       `${encoded.length} bytes, expected a positive multiple of ${ENCODED_GROUP_BYTES}`,
     );
   }
   const marker = encoded[encoded.length - 1] as number;
   if (marker < MARKER - GROUP_DATA_BYTES || marker === MARKER) {
-    throw malformed(encoded, `last marker 0x${marker.toString(16)}, expected 0xf7 to 0xfe`);
+    throw malformedError(encoded, `last marker 0x${marker.toString(16)}, expected 0xf7 to 0xfe`);
   }
   const length = groups * GROUP_DATA_BYTES - (MARKER - marker);
   const key = new Uint8Array(length);
@@ -46,18 +46,20 @@ export function decodeBytes(encoded: Uint8Array): Uint8Array {
   for (let writePos = 0; writePos < groups * GROUP_DATA_BYTES; readPos++) {
     const byte = encoded[readPos] as number;
     if (readPos % ENCODED_GROUP_BYTES === GROUP_DATA_BYTES) {
-      if (byte !== MARKER) throw malformed(encoded, `marker 0x${byte.toString(16)} before the last group`);
+      if (byte !== MARKER) {
+        throw malformedError(encoded, `marker 0x${byte.toString(16)} before the last group`);
+      }
     } else if (writePos < length) {
       key[writePos++] = byte;
     } else {
-      if (byte !== 0) throw malformed(encoded, `padding byte 0x${byte.toString(16)}, expected 0x00`);
+      if (byte !== 0) throw malformedError(encoded, `padding byte 0x${byte.toString(16)}, expected 0x00`);
       writePos++;
     }
   }
   return key;
 }
 
-function malformed(encoded: Uint8Array, detail: string): TikvError {
+function malformedError(encoded: Uint8Array, detail: string): TikvError {
   return new TikvError("codec", `Cannot decode a memcomparable key of ${encoded.length} bytes: ${detail}`);
 }
 

@@ -5,7 +5,7 @@ import { copyBytes } from "./concat.ts";
 import { asBytes, type KeyInput, toBytes } from "./utf8.ts";
 
 /** Like `toBytes()`, but the result never shares memory with the input. */
-export function toOwnBytes(input: KeyInput): Uint8Array {
+export function toBytesCopy(input: KeyInput): Uint8Array {
   return typeof input === "string" ? toBytes(input) : copyBytes(toBytes(input));
 }
 
@@ -18,13 +18,13 @@ export function unshareEmpty(bytes: Uint8Array): Uint8Array {
 }
 
 /** Deep-copies a tree of arrays, records and bytes, such as a protobuf message. */
-export function copyTree<T>(tree: T): T {
-  if (typeof tree !== "object" || tree === null) return tree;
-  const bytes = asBytes(tree);
+export function deepCopy<T>(value: T): T {
+  if (typeof value !== "object" || value === null) return value;
+  const bytes = asBytes(value);
   if (bytes !== undefined) return copyBytes(bytes) as T;
-  if (Array.isArray(tree)) return tree.map(copyTree) as T;
-  const copy = Object.create(Object.getPrototypeOf(tree));
-  for (const [name, field] of Object.entries(tree)) copy[name] = copyTree(field);
+  if (Array.isArray(value)) return value.map(deepCopy) as T;
+  const copy = Object.create(Object.getPrototypeOf(value));
+  for (const [name, field] of Object.entries(value)) copy[name] = deepCopy(field);
   return copy;
 }
 
@@ -32,8 +32,8 @@ export function copyTree<T>(tree: T): T {
  * Marks a shared block as untransferable, as Node does for its `Buffer` pool. Transferring one view's buffer
  * would silently detach all other views. Does nothing if the runtime lacks `markAsUntransferable`.
  */
-export function pinBlock(block: ArrayBuffer): ArrayBuffer {
-  (pin ??= loadMarkUntransferable())(block);
+export function markUntransferable(block: ArrayBuffer): ArrayBuffer {
+  (markImpl ??= loadMarkUntransferable())(block);
   return block;
 }
 
@@ -48,4 +48,4 @@ function loadMarkUntransferable(): (block: ArrayBuffer) => void {
   }
 }
 
-let pin: ((block: ArrayBuffer) => void) | undefined;
+let markImpl: ((block: ArrayBuffer) => void) | undefined;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { concatBytes, copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "./concat.ts";
+import { concatBytes, copyBytes, copyInto, IS_ALLOCATION_CHEAP } from "./concat.ts";
 
 /**
  * Encodes a prefix and an ASCII string into a pooled block, for use during one call. Returns undefined if the
@@ -30,7 +30,7 @@ export function pooledBytes(prefix: Uint8Array, text: string): Uint8Array | unde
  */
 export function pooledCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const length = prefix.length + bytes.length;
-  if (prefix.length === 0 && (length > MAX_COPY_BYTES || HAS_CHEAP_ARRAYS)) return copyBytes(bytes);
+  if (prefix.length === 0 && (length > MAX_COPY_BYTES || IS_ALLOCATION_CHEAP)) return copyBytes(bytes);
   if (length > MAX_COPY_BYTES) return concatBytes(prefix, bytes);
   const start = reserve(length);
   copyInto(block, start, prefix);

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../errors.ts";
-import { EMPTY, HAS_CHEAP_ARRAYS } from "./concat.ts";
-import { pinBlock } from "./ownership.ts";
+import { EMPTY, IS_ALLOCATION_CHEAP } from "./concat.ts";
+import { markUntransferable } from "./ownership.ts";
 
 /**
  * A bounds-checked protobuf wire format reader.
@@ -34,7 +34,7 @@ export class ProtoReader {
   /** Field number and wire type of the next field, as `field << 3 | wireType`. */
   tag(): number {
     const tag = this.varint32();
-    if (tag < 8) throw malformed(`field number 0 at byte ${this.pos}`);
+    if (tag < 8) throw malformedError(`field number 0 at byte ${this.pos}`);
     return tag;
   }
 
@@ -52,7 +52,7 @@ export class ProtoReader {
     }
     let value = 0;
     for (let shift = 0; shift < 70; shift += 7) {
-      if (pos >= end) throw truncated("a varint", end);
+      if (pos >= end) throw truncatedError("a varint", end);
       const byte = buf[pos++] as number;
       // Like other protobuf parsers, drop bits above 32: an int32 of -1 takes 10 bytes.
       if (shift < 32) value |= (byte & 0x7f) << shift;
@@ -61,15 +61,15 @@ export class ProtoReader {
         return value >>> 0;
       }
     }
-    throw malformed(`a varint of more than 10 bytes ends at byte ${pos}`);
+    throw malformedError(`a varint of more than 10 bytes ends at byte ${pos}`);
   }
 
   /** Reads a `uint64`. */
   varint64(): bigint {
-    const low = this.#varintHalves();
+    const low = this.#readVarint64();
     const high = this.#high;
     if (high === 0) return BigInt(low);
-    if (high <= MAX_EXACT_HIGH) return BigInt(high * TWO_32 + low);
+    if (high <= MAX_EXACT_HIGH) return BigInt(high * TWO_POW_32 + low);
     SCRATCH.setUint32(0, low, true);
     SCRATCH.setUint32(4, high, true);
     return SCRATCH.getBigUint64(0, true);
@@ -77,11 +77,11 @@ export class ProtoReader {
 
   /** Reads a `uint64` as a number. Throws a `protocol` error above 2^53 - 1 instead of rounding. */
   varintNumber(): number {
-    const low = this.#varintHalves();
+    const low = this.#readVarint64();
     const high = this.#high;
     if (high === 0) return low;
-    if (high > MAX_EXACT_HIGH) throw malformed(`a number above 2^53 - 1 ends at byte ${this.pos}`);
-    return high * TWO_32 + low;
+    if (high > MAX_EXACT_HIGH) throw malformedError(`a number above 2^53 - 1 ends at byte ${this.pos}`);
+    return high * TWO_POW_32 + low;
   }
 
   int64(): bigint {
@@ -89,7 +89,7 @@ export class ProtoReader {
   }
 
   bool(): boolean {
-    const low = this.#varintHalves();
+    const low = this.#readVarint64();
     return low !== 0 || this.#high !== 0;
   }
 
@@ -106,7 +106,7 @@ export class ProtoReader {
   }
 
   /** Reads a `bytes` field into a new array. */
-  ownBytes(): Uint8Array {
+  copyBytes(): Uint8Array {
     const length = this.#readLength();
     if (length === 0) return EMPTY;
     return this.#copy(this.#consume(length, "a bytes field"), length);
@@ -119,7 +119,7 @@ export class ProtoReader {
   }
 
   /**
-   * Like {@linkcode ProtoReader.ownBytes}, but consecutive fields share 8 KiB blocks. An allocation per small
+   * Like {@linkcode ProtoReader.copyBytes}, but consecutive fields share 8 KiB blocks. An allocation per small
    * field would dominate decoding time, and a retained field holds at most one block.
    */
   sharedBytes(): Uint8Array {
@@ -127,13 +127,13 @@ export class ProtoReader {
     if (length === 0) return EMPTY;
     const offset = this.#consume(length, "a bytes field");
     const end = offset + length;
-    if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return this.#copy(offset, length);
+    if (length > MAX_SHARED_BYTES || IS_ALLOCATION_CHEAP) return this.#copy(offset, length);
     if (end > this.#blockEnd || offset < this.#blockStart) {
       // This is the last field, so a new block would not be shared. A plain copy is also transferable.
       if (end >= this.#shareEnd) return this.#copy(offset, length);
       this.#blockStart = offset;
       this.#blockEnd = Math.min(offset + BLOCK_BYTES, this.#shareEnd);
-      this.#block = pinBlock(this.#buf.slice(offset, this.#blockEnd).buffer as ArrayBuffer);
+      this.#block = markUntransferable(this.#buf.slice(offset, this.#blockEnd).buffer as ArrayBuffer);
     }
     // The constructor costs half as much as subarray().
     return new Uint8Array(this.#block, offset - this.#blockStart, length);
@@ -148,7 +148,7 @@ export class ProtoReader {
   enter(): number {
     const outerEnd = this.end;
     const length = this.#readLength();
-    if (length > outerEnd - this.pos) throw truncated(`a message of ${length} bytes`, outerEnd);
+    if (length > outerEnd - this.pos) throw truncatedError(`a message of ${length} bytes`, outerEnd);
     this.end = this.pos + length;
     return outerEnd;
   }
@@ -172,13 +172,13 @@ export class ProtoReader {
     return copy;
   }
 
-  #varintHalves(): number {
+  #readVarint64(): number {
     const buf = this.#buf;
     const end = this.end;
     let pos = this.pos;
     let low = 0;
     for (let shift = 0; shift < 28; shift += 7) {
-      if (pos >= end) throw truncated("a varint", end);
+      if (pos >= end) throw truncatedError("a varint", end);
       const byte = buf[pos++] as number;
       low |= (byte & 0x7f) << shift;
       if (byte < 0x80) {
@@ -187,13 +187,13 @@ export class ProtoReader {
         return low;
       }
     }
-    if (pos >= end) throw truncated("a varint", end);
+    if (pos >= end) throw truncatedError("a varint", end);
     let byte = buf[pos++] as number;
     low = (low | (byte << 28)) >>> 0; // the fifth byte straddles the two halves
     let high = (byte & 0x7f) >>> 4;
     for (let shift = 3; byte >= 0x80; shift += 7) {
-      if (shift > 31) throw malformed(`a varint of more than 10 bytes ends at byte ${pos}`);
-      if (pos >= end) throw truncated("a varint", end);
+      if (shift > 31) throw malformedError(`a varint of more than 10 bytes ends at byte ${pos}`);
+      if (pos >= end) throw truncatedError("a varint", end);
       byte = buf[pos++] as number;
       high |= (byte & 0x7f) << shift;
     }
@@ -214,7 +214,7 @@ export class ProtoReader {
 
   #consume(length: number, description: string): number {
     const offset = this.pos;
-    if (length > this.end - offset) throw truncated(`${description} of ${length} bytes`, this.end);
+    if (length > this.end - offset) throw truncatedError(`${description} of ${length} bytes`, this.end);
     this.pos = offset + length;
     return offset;
   }
@@ -227,7 +227,7 @@ export class ProtoReader {
   #skip(tag: number, depth: number): void {
     switch (tag & 7) {
       case WIRE_VARINT:
-        this.#varintHalves();
+        this.#readVarint64();
         return;
       case WIRE_FIXED64:
         this.#consume(8, "a fixed64");
@@ -239,29 +239,29 @@ export class ProtoReader {
         this.#consume(4, "a fixed32");
         return;
       case WIRE_GROUP_START:
-        if (depth >= MAX_DEPTH) throw malformed(`groups are nested deeper than ${MAX_DEPTH}`);
+        if (depth >= MAX_DEPTH) throw malformedError(`groups are nested deeper than ${MAX_DEPTH}`);
         for (;;) {
           const innerTag = this.tag();
           if ((innerTag & 7) === WIRE_GROUP_END) {
             // A bare wire type (tag < 8) has no field number to compare.
             if (tag >= 8 && innerTag >>> 3 !== tag >>> 3) {
-              throw malformed(`a group ends as field ${innerTag >>> 3}`);
+              throw malformedError(`a group ends as field ${innerTag >>> 3}`);
             }
             return;
           }
           this.#skip(innerTag, depth + 1);
         }
       default:
-        throw malformed(`wire type ${tag & 7} at byte ${this.pos}`);
+        throw malformedError(`wire type ${tag & 7} at byte ${this.pos}`);
     }
   }
 }
 
-function truncated(description: string, end: number): TikvError {
-  return malformed(`${description} does not end before byte ${end}`);
+function truncatedError(description: string, end: number): TikvError {
+  return malformedError(`${description} does not end before byte ${end}`);
 }
 
-function malformed(description: string): TikvError {
+function malformedError(description: string): TikvError {
   return new TikvError("protocol", `Cannot read the message: ${description}`);
 }
 
@@ -280,7 +280,7 @@ const BLOCK_BYTES = 8 * 1024;
 // Larger fields get a separate array: the allocation cost is amortized, and they would waste block space.
 const MAX_SHARED_BYTES = 1024;
 const EMPTY_BLOCK = new ArrayBuffer(0);
-const TWO_32 = 0x1_0000_0000;
+const TWO_POW_32 = 0x1_0000_0000;
 const MAX_EXACT_HIGH = 0x1f_ffff; // the upper half of 2^53 - 1
 
 // Scratch space that holds no state between calls.

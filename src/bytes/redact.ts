@@ -5,7 +5,7 @@
 import { hex } from "./hex.ts";
 
 /** Formats a key as its length or, if `reveal` is set, as hex truncated to 32 bytes. */
-export function shortKey(key: Uint8Array, reveal: boolean): string {
+export function redactKey(key: Uint8Array, reveal: boolean): string {
   const unit = key.length === 1 ? "byte" : "bytes";
   if (!reveal) return `<redacted> (${key.length} ${unit})`;
   if (key.length <= MAX_REVEALED_BYTES) return key.length === 0 ? "(empty)" : hex(key);
@@ -14,11 +14,11 @@ export function shortKey(key: Uint8Array, reveal: boolean): string {
 
 export function keyExistsMessage(key: Uint8Array, reveal: boolean): string {
   const hint = reveal ? "" : '; set "revealKeys" to show keys in messages';
-  return `Key ${shortKey(key, reveal)} already exists${hint}`;
+  return `Key ${redactKey(key, reveal)} already exists${hint}`;
 }
 
 /** Truncates a TiKV error string to its name. The rest may contain keys, in formats that vary by version. */
-export function shortText(text: string, reveal: boolean): string {
+export function redactText(text: string, reveal: boolean): string {
   const end = reveal ? -1 : text.search(/[{["]/);
   return end < 0 ? text : `${text.slice(0, end).trimEnd()} ...`;
 }

@@ -40,15 +40,15 @@ export function utf8Decode(bytes: Uint8Array): string {
 
 /** Converts a key to bytes. A `Uint8Array` is not copied. */
 export function toBytes(input: KeyInput): Uint8Array {
-  return toBytesOr(input, "a Uint8Array or a string");
+  return toBytesExpecting(input, "a Uint8Array or a string");
 }
 
 /** Like {@linkcode toBytes}, with a custom description of the expected type in its error. */
-export function toBytesOr(input: KeyInput, expected: string): Uint8Array {
+export function toBytesExpecting(input: KeyInput, expected: string): Uint8Array {
   if (typeof input === "string") return utf8Encode(input);
   const bytes = asBytes(input);
   if (bytes !== undefined) return bytes;
-  throw new TypeError(`Cannot use ${nameOf(input)} as bytes: expected ${expected}`);
+  throw new TypeError(`Cannot use ${describeType(input)} as bytes: expected ${expected}`);
 }
 
 /**
@@ -70,7 +70,7 @@ export function asBytes(value: unknown): Uint8Array | undefined {
 }
 
 /** Describes a value's type for an error message, without revealing its content. */
-export function nameOf(value: unknown): string {
+export function describeType(value: unknown): string {
   if (value === null || value === undefined) return String(value);
   if (typeof value !== "object") return `a ${typeof value}`;
   const name = value.constructor?.name;

@@ -168,7 +168,7 @@ export class ProtoWriter {
   }
 
   /** Reserves space, so that a message of this size is not copied as it grows. */
-  expect(bytes: number): this {
+  reserve(bytes: number): this {
     this.#reserve(bytes);
     return this;
   }

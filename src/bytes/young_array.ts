@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /** An empty array that V8 never pretenures; see "Allocation on hot paths" in docs/contributing/architecture.md. */
-export function youngArray<T>(): T[] {
+export function nonPretenuredArray<T>(): T[] {
   return EMPTY_TEMPLATE.slice();
 }
 
 /** Begin an object literal with `...YOUNG` to make it a spread copy, which V8 never pretenures. */
-export const YOUNG: Record<never, never> = {};
+export const NO_PRETENURE: Record<never, never> = {};
 
 const EMPTY_TEMPLATE: never[] = [];

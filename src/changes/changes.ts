@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The public change feed API.
 
-import { withJson } from "../bytes/json_form.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import { intersect, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
@@ -115,12 +115,12 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
       const { startReader } = await load();
       return startReader([this.#range], options, startSignal);
     }, ({ kind, ts, startTs, rows, cursor }) =>
-      withJson({
+      attachToJson({
         kind,
         ts: ts as Timestamp,
         startTs: startTs as Timestamp | undefined,
         changes: rows.map(({ key, value, oldValue }) =>
-          withJson({
+          attachToJson({
             key: coding.decodeKey(key),
             value: value && coding.decodeValue(value, key),
             oldValue: oldValue && coding.decodeValue(oldValue, key),

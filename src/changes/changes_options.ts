@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { assertValidTs } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Timestamp } from "../types.ts";
@@ -64,7 +64,7 @@ const CHANGES_OPTIONS_SCHEMA = schema.object<ChangesOptions, ChangesOptions>({
   since: schema.asGiven((name, since) => {
     if (typeof since === "bigint") return assertValidTs(name, since);
     if (typeof since === "string") return;
-    throw new TypeError(`Cannot use ${nameOf(since)} as "${name}": expected a cursor or a timestamp`);
+    throw new TypeError(`Cannot use ${describeType(since)} as "${name}": expected a cursor or a timestamp`);
   }),
   cursor: schema.text,
   dataMode: schema.oneOf("raw", "txn"),

@@ -33,7 +33,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
-import { HAS_REQUEST_SCOPES } from "../async/runtime.ts";
+import { IS_WORKERD } from "../async/runtime.ts";
 import { MAX_TS, physicalMsOf, type Timestamp, timestampOf } from "../types.ts";
 import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer.ts";
 import {
@@ -374,9 +374,7 @@ export class ChangeFeed {
       `Change feed backlog exceeds "maxBufferedBytes" (${this.#options.maxBytes}): the excess is ` +
       "fetched repeatedly, and the feed may never catch up. " +
       // A Worker's file system is in memory, so spilling would not help.
-      (HAS_REQUEST_SCOPES
-        ? "Raise the limit, or follow a smaller range"
-        : 'Set "spillDirectory" or raise the limit');
+      (IS_WORKERD ? "Raise the limit, or follow a smaller range" : 'Set "spillDirectory" or raise the limit');
     if (!this.#options.canPoll) this.#hub.warn("backlog", message);
     if (this.#cutoffTs !== undefined && this.#cutoffTs <= cutoffTs) return;
     this.#cutoffTs = cutoffTs;

@@ -6,7 +6,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { convertKeyError } from "../txn/locks/key_error.ts";
-import { memoryDefault } from "../async/runtime.ts";
+import { defaultMemoryLimit } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";
@@ -118,5 +118,5 @@ const MAX_LOCK_SCANS = 8;
 /**
  * The memory quota for uncommitted prewrites. A transaction that exceeds it is rescanned after its commit.
  */
-const MATCHER_QUOTA_BYTES = memoryDefault({ standardMib: 32, workersMib: 8 });
+const MATCHER_QUOTA_BYTES = defaultMemoryLimit({ standardMib: 32, workersMib: 8 });
 const WARNING_INTERVAL_MS = 60_000;

@@ -9,7 +9,7 @@ import { anySignal } from "../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp, timestampOf } from "../types.ts";
 import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
-import { memoryDefault } from "../async/runtime.ts";
+import { defaultMemoryLimit } from "../async/runtime.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type FeedPosition } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
@@ -334,4 +334,4 @@ const HISTORY_TTL_MS = 300_000;
 const RAW_TIMESTAMP_AGE = timestampOf(10_000);
 /** How long `close()` waits for PD. */
 const RELEASE_TIMEOUT_MS = 1_000;
-const DEFAULT_BUFFER_BYTES = memoryDefault({ standardMib: 64, workersMib: 16 });
+const DEFAULT_BUFFER_BYTES = defaultMemoryLimit({ standardMib: 64, workersMib: 16 });

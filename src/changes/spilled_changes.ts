@@ -4,7 +4,7 @@
 
 import type { RowChange } from "./row_matcher.ts";
 import type { Random } from "../async/time/clock.ts";
-import { runtimeModule } from "../async/runtime.ts";
+import { loadBuiltin } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 import { messageOf } from "./feed_error.ts";
 
@@ -158,7 +158,7 @@ export class SpillFile {
   size = 0;
 
   constructor(directory: string, random: Random) {
-    const fs = runtimeModule<FileSystem>("node:fs") as FileSystem | undefined;
+    const fs = loadBuiltin<FileSystem>("node:fs") as FileSystem | undefined;
     if (fs === undefined) {
       throw new TikvError("unsupported", '"spillDirectory" needs a runtime with a file system');
     }

@@ -6,15 +6,15 @@
 // on resolved events instead.
 
 import { compareBytes, equalBytes } from "../bytes/compare.ts";
-import { withJson } from "../bytes/json_form.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../bytes/key_map.ts";
 import { isPrefixInput, keyAfter, type KeyRange, type PrefixInput, toRange } from "../bytes/key_range.ts";
-import { toOwnBytes } from "../bytes/ownership.ts";
-import { type KeyInput, nameOf } from "../bytes/utf8.ts";
+import { toBytesCopy } from "../bytes/ownership.ts";
+import { describeType, type KeyInput } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, type ByteValues, ROOT_CODING, subCoding, type ValueOut } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
-import { checkMethods, checkNames, checkSignal, namesOf } from "../config/checks.ts";
+import { checkMethods, checkNames, checkSignal, optionNames } from "../config/checks.ts";
 import { anySignal } from "../observe/lifecycle.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
@@ -94,7 +94,7 @@ function toWatchTarget(target: Iterable<KeyInput> | PrefixInput): WatchTarget {
     throw new TypeError("watch() got a single key: expected an array of keys, or { prefix }");
   }
   if (typeof target !== "object" || target === null) {
-    throw new TypeError(`watch() got ${nameOf(target)}: expected an array of keys, or { prefix }`);
+    throw new TypeError(`watch() got ${describeType(target)}: expected an array of keys, or { prefix }`);
   }
   if (!(Symbol.iterator in target)) {
     if (!isPrefixInput(target)) {
@@ -102,7 +102,7 @@ function toWatchTarget(target: Iterable<KeyInput> | PrefixInput): WatchTarget {
     }
     return { ranges: [toRange(target)], keys: undefined };
   }
-  const sortedKeys = [...target].map(toOwnBytes).sort(compareBytes);
+  const sortedKeys = [...target].map(toBytesCopy).sort(compareBytes);
   const keys = sortedKeys.filter((key, index) =>
     index === 0 || !equalBytes(key, sortedKeys[index - 1] ?? key)
   );
@@ -232,11 +232,11 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   #state(ts: Timestamp): WatchedState<V> {
     const changed = [...this.#changedKeys.keys()].sort(compareBytes);
     this.#changedKeys = new KeyMap();
-    return withJson({ ts, entries: this.#entries, changed });
+    return attachToJson({ ts, entries: this.#entries, changed });
   }
 }
 
 /** Above either limit, a hint does not trigger a snapshot read. */
 const MAX_HINTED_ENTRIES = 1_000;
 const MAX_HINTED_BYTES = 1024 * 1024;
-const OPTION_NAMES = namesOf<WatchOptions>({ value: true, signal: true });
+const OPTION_NAMES = optionNames<WatchOptions>({ value: true, signal: true });

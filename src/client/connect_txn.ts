@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkOptions, settingsOf } from "../config/settings.ts";
+import { buildSettings, checkOptions } from "../config/settings.ts";
 import { type ConnectOptions, connectWith, type EmbeddedCluster } from "./connect_with.ts";
 import { assembleCore } from "./core_layers.ts";
 import { ConnectedTxnClient, type TxnClient } from "./txn_client.ts";
@@ -37,7 +37,7 @@ export async function connectTxn(
       const checked = checkOptions(userOptions);
       const name = FULL_CLIENT_OPTIONS.find((option) => checked[option]);
       if (name === undefined && checked.dataMode !== "raw") {
-        return settingsOf({ ...checked, dataMode: "txn" });
+        return buildSettings({ ...checked, dataMode: "txn" });
       }
       const unsupportedOption = name === undefined ? '"dataMode" "raw"' : `"${name}"`;
       throw new TypeError(`Cannot use ${unsupportedOption} with connectTxn(): use connect()`);

@@ -4,7 +4,7 @@
 
 import { type Environment, systemClock } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { checkSignal } from "../config/checks.ts";
 import type { ClientOptions } from "../config/client_options.ts";
 import type { Settings } from "../config/settings.ts";
@@ -61,9 +61,9 @@ export async function connectWith<P>(
 ): Promise<P> {
   // An iterable, such as a `Map`, would be read as empty options.
   if (typeof options !== "object" || options === null || Symbol.iterator in options) {
-    throw new TypeError(`Cannot use ${nameOf(options)} as the options: expected an object`);
+    throw new TypeError(`Cannot use ${describeType(options)} as the options: expected an object`);
   }
-  const target = targetOf(pd);
+  const target = parseTarget(pd);
   const { signal, transport = target.transport, ...clientOptions } = options;
   checkSignal(signal);
   checkTransport(transport);
@@ -78,8 +78,8 @@ export async function connectWith<P>(
   // Prefetching only saves network round trips, so skip it for an in-process cluster.
   const prefetches = target.transport === undefined;
   const open = () => assemble({ endpoints: target.endpoints, settings, transport, prefetches }, deadline);
-  const inSpan = settings.tracer?.nested && spanFor({ settings }, "connect");
-  return await (inSpan === undefined ? open() : inSpan(open));
+  const runInSpan = settings.tracer?.nested && spanFor({ settings }, "connect");
+  return await (runInSpan === undefined ? open() : runInSpan(open));
 }
 
 interface ConnectTarget {
@@ -91,7 +91,7 @@ interface ConnectTarget {
   readonly environment: Environment | undefined;
 }
 
-function targetOf(pd: string | readonly string[] | EmbeddedCluster): ConnectTarget {
+function parseTarget(pd: string | readonly string[] | EmbeddedCluster): ConnectTarget {
   if (typeof pd === "object" && pd !== null && "connectOptions" in pd) {
     const { pd: endpoints, ...clientOptions } = pd.connectOptions();
     return { mode: undefined, ...clientOptions, endpoints, keyspace: undefined };
@@ -99,13 +99,13 @@ function targetOf(pd: string | readonly string[] | EmbeddedCluster): ConnectTarg
   const addresses: readonly unknown[] = typeof pd === "string" ? [pd] : pd;
   if (!Array.isArray(addresses)) {
     throw new TypeError(
-      `Cannot connect to ${nameOf(pd)}: expected an address of PD, an array of them, or a cluster`,
+      `Cannot connect to ${describeType(pd)}: expected an address of PD, an array of them, or a cluster`,
     );
   }
   let keyspace: string | undefined;
   const endpoints = addresses.map((text: unknown) => {
     if (typeof text !== "string") {
-      throw new TypeError(`Cannot connect to ${nameOf(text)}: expected an address of PD`);
+      throw new TypeError(`Cannot connect to ${describeType(text)}: expected an address of PD`);
     }
     const parsedUrl = splitTikvUrl(text);
     keyspace = uniqueKeyspace([keyspace, parsedUrl.keyspace]);

@@ -24,7 +24,7 @@ import { type KeyHistory, readKeyHistory } from "../admin/key_history.ts";
 import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { Client } from "./client.ts";
-import { ConnectedTxnClient, defaultsOfView } from "./txn_client.ts";
+import { ConnectedTxnClient, mergeViewDefaults } from "./txn_client.ts";
 import { loadModule } from "../async/time/clock.ts";
 import type { AdminContext } from "../admin/context.ts";
 
@@ -93,11 +93,11 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     const { storeTargets: stores } = this.#layers;
     // `command` may be invalid here; `createPlan()` validates it.
     const keys: Command<I, O>["keys"] = command?.keys;
-    return createPlan({ session: this.#sessionOf(keys), stores, defaults: this.#defaults }, command, body);
+    return createPlan({ session: this.#sessionFor(keys), stores, defaults: this.#defaults }, command, body);
   }
 
   override with(options: CallOptions): Client {
-    return new ConnectedClient(this.#layers, defaultsOfView(this.#defaults, options));
+    return new ConnectedClient(this.#layers, mergeViewDefaults(this.#defaults, options));
   }
 
   health(options?: CallOptions): Promise<Health> {
@@ -117,7 +117,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   /** Each data mode has its own key encoding and region cache. */
-  #sessionOf(keys: Command<unknown, unknown>["keys"]): Session {
+  #sessionFor(keys: Command<unknown, unknown>["keys"]): Session {
     if (keys === "raw") return this.#layers.session;
     return keys === "txn" ? this.#layers.txn().session : this.#layers.anySession();
   }

@@ -35,7 +35,7 @@ import type { CachingTransport } from "../rpc/metadata_cache.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { SharedServiceMode } from "../pd/microservices/service_mode.ts";
 import type { Settings } from "../config/settings.ts";
-import { keysOf, type KeyspaceIdentity, storeCodecSelector } from "./keys.ts";
+import { createKeyCodec, type KeyspaceIdentity, storeCodecSelector } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
 import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
@@ -95,11 +95,11 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
   try {
-    pd.mode.share(sharedCacheOf(transport, pd));
+    pd.mode.share(getSharedMetadata(transport, pd));
     // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.refreshIfStale(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
-    return layersOf(pd, { ...options, running, transport, keyspace });
+    return createCoreLayers(pd, { ...options, running, transport, keyspace });
   } catch (error) {
     await pd.close();
     throw error;
@@ -112,7 +112,7 @@ type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions;
  * Returns the metadata cache entry that all clients of the transport share for this cluster. `scope` selects
  * a separate entry per key encoding.
  */
-function sharedCacheOf(
+function getSharedMetadata(
   { metadataCache }: CachingTransport,
   { conn, settings }: PdCore,
   scope = "",
@@ -163,7 +163,7 @@ interface ConnectedOptions extends CoreOptions {
   readonly keyspace: KeyspaceIdentity | undefined;
 }
 
-function storeLayersOf(
+function createStoreLayers(
   { settings, transport, running: { idleDetector } }: ConnectedOptions,
   { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiCodecSelector },
 ): StoreLayers {
@@ -213,7 +213,7 @@ function storeLayersOf(
 }
 
 /** Adapts the store layers for `GetStoreSafeTS` queries. */
-function safeTsStoresOf({ meta }: PdService, targets: StoreTargets): SafeTsStores {
+function createSafeTsStores({ meta }: PdService, targets: StoreTargets): SafeTsStores {
   return {
     stores: async ({ deadline }) => {
       const allStores = await meta.stores({ deadline });
@@ -226,17 +226,17 @@ function safeTsStoresOf({ meta }: PdService, targets: StoreTargets): SafeTsStore
   };
 }
 
-function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
+function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
   const { settings, running, transport, keyspace, prefetches, throttleOf } = options;
   const { environment, observe } = settings;
-  const keys = keysOf(settings, keyspace, "raw");
+  const keys = createKeyCodec(settings, keyspace, "raw");
   const api = createApiCodec(keys, keyspace?.name);
   const pd = new PdService(core, keys);
   const throttle = throttleOf?.(pd, settings);
   const { idleDetector } = running;
   const { clusterId } = pd;
   const guard = new ModeGuard(settings.dataMode, keyspace !== undefined);
-  const { client, stores, targets: storeTargets } = storeLayersOf(options, {
+  const { client, stores, targets: storeTargets } = createStoreLayers(options, {
     pd,
     apiOf: storeCodecSelector(api, keyspace, guard),
   });
@@ -251,12 +251,12 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
     if (!needsPrefetch) return;
     needsPrefetch = false;
     runDetached(() => {
-      stores.prefetch(sharedCacheOf(transport, core));
+      stores.prefetch(getSharedMetadata(transport, core));
       // Prefetch regions only for transactions, where the load overlaps with the wait for a start timestamp.
       // A raw call looks up its region immediately.
       if (mode !== "txn") return;
       const scope = `${settings.apiVersion} ${keyspace?.id}`;
-      txn?.routing.regions.prefetch(closing.signal, sharedCacheOf(transport, core, scope));
+      txn?.routing.regions.prefetch(closing.signal, getSharedMetadata(transport, core, scope));
     });
   };
 
@@ -287,7 +287,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
 
   let txn: ModeLayers & { readonly layers: TxnCoreLayers } | undefined;
   const openTxn = (): NonNullable<typeof txn> => {
-    const txnKeys = keysOf(settings, keyspace, "txn");
+    const txnKeys = createKeyCodec(settings, keyspace, "txn");
     const txnApi = createApiCodec(txnKeys, keyspace?.name);
     const txnPd = new PdService(core, txnKeys);
     const routing = routingOf(txnApi, txnPd.meta);
@@ -295,7 +295,7 @@ function layersOf(core: PdCore, options: ConnectedOptions): CoreLayers {
       ...sessionBase,
       pd: txnPd,
       routing,
-      stores: safeTsStoresOf(pd, storeTargets),
+      stores: createSafeTsStores(pd, storeTargets),
       targets: storeTargets,
       onUse: () => useMode("txn"),
     });

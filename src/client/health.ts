@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withNestedJson } from "../bytes/json_form.ts";
+import { attachToJsonDeep } from "../bytes/json_form.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import type { CoreLayers } from "./core_layers.ts";
 import type { ClientLayers } from "./layers.ts";
@@ -93,7 +93,7 @@ export async function checkHealth(
       state,
       liveness: await probe(address, deadline.within(storeLivenessTimeoutMs)),
     })));
-    return withNestedJson({
+    return attachToJsonDeep({
       pd: {
         isReachable: members.status === "fulfilled",
         leader: memberList.find((member) => member.isLeader)?.name,

@@ -55,7 +55,7 @@ export function createInternals(layers: CoreLayers, feeds: ClientInternals["feed
  * Returns the internals of a client. A user-defined wrapper has none, so it gets the system clock and no
  * logger.
  */
-export function internalsOf(client: object): ClientInternals {
+export function getInternals(client: object): ClientInternals {
   return (client as { readonly [INTERNALS]?: ClientInternals })[INTERNALS] ?? FALLBACK_INTERNALS;
 }
 

@@ -15,7 +15,7 @@ export interface KeyspaceIdentity {
   readonly hasOwnGc: boolean;
 }
 
-export function keysOf(
+export function createKeyCodec(
   settings: Settings,
   keyspace: KeyspaceIdentity | undefined,
   mode: KeyMode,

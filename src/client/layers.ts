@@ -22,7 +22,7 @@ import { createHttp2Transport, type TransportFactory } from "../rpc/http2/transp
 import type { Transport } from "../rpc/transport.ts";
 import { PIPELINE_FACTORY } from "../txn/pipelined/source.ts";
 import { assembleCore, type CoreLayers, type CoreOptions, type Throttle } from "./core_layers.ts";
-import { keysOf } from "./keys.ts";
+import { createKeyCodec } from "./keys.ts";
 import type { DataMode } from "./mode_guard.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
@@ -63,25 +63,25 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
     txn,
     pd: () => {
       const mode = core.guard.mode === "txn" ? "txn" : "raw";
-      return pdClients[mode] ??= pdOf(core, mode);
+      return pdClients[mode] ??= createPdClient(core, mode);
     },
     backups: () => internalRegistry(core.layersFor("txn").pd.core),
-    feeds: feedsOf(core),
-    txnKeyPrefix: () => keysOf(settings, core.keyspace, "txn").encodeKey(EMPTY),
+    feeds: createFeedFactory(core),
+    txnKeyPrefix: () => createKeyCodec(settings, core.keyspace, "txn").encodeKey(EMPTY),
     gcSpace: (state) => createGcSpace(core, state),
   };
 }
 
 function throttleOf(pd: PdService, settings: CoreOptions["settings"]): Throttle | undefined {
-  const { resourceControl: version2, observe, labels } = settings;
-  if (version2 === false) return undefined;
+  const { resourceControl: ruV2Weights, observe, labels } = settings;
+  if (ruV2Weights === false) return undefined;
   const groupControllers = createGroupsController(pd);
   return {
     wrap: (sender) =>
       withResourceControl(sender, groupControllers, {
         observe,
         zone: labels.get("zone"),
-        ruV2Weights: version2,
+        ruV2Weights,
       }),
     close: (reason) => groupControllers.close(reason),
   };
@@ -97,7 +97,7 @@ function withGc(core: CoreLayers): TxnLayers {
   return { ...layers, gc, barriers: new GcBarriers(options), gcSafePoint: createSafePointQuery(options) };
 }
 
-function pdOf(core: CoreLayers, mode: DataMode): Pd {
+function createPdClient(core: CoreLayers, mode: DataMode): Pd {
   const { pd, routing } = core.layersFor(mode);
   return createPd(pd, {
     checkMode: ({ operation }) => assertMode(core, mode, operation),
@@ -106,7 +106,7 @@ function pdOf(core: CoreLayers, mode: DataMode): Pd {
   });
 }
 
-function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
+function createFeedFactory(core: CoreLayers): ClientLayers["feeds"] {
   const { transport, clusterId, stores, guard, keyspace, session: { settings, closing } } = core;
   const { environment: { clock }, connectionsPerStore: connectionIndex } = settings;
   const openStreams = async (): Promise<FeedDependencies["streams"]> => {
@@ -122,7 +122,7 @@ function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
       regions: core.layersFor(mode).routing.regions,
       stores,
       streams: await (streams ??= openStreams()),
-      keys: keysOf(settings, keyspace, mode),
+      keys: createKeyCodec(settings, keyspace, mode),
     };
   };
 }

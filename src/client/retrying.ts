@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Pause } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/pause.ts";
 import { type ErrorKind, kindOf } from "../errors.ts";
-import { internalsOf } from "./internals.ts";
+import { getInternals } from "./internals.ts";
 
-export interface Task {
+export interface RetryTask {
   readonly client: object;
   /** The name in log messages. */
   readonly name: string;
@@ -15,11 +15,11 @@ export interface Task {
  * Runs a step until it succeeds, with backoff, and logs each failure that it retries. Returns undefined if
  * the signal aborts first. Throws only non-retryable errors.
  */
-export async function retrying<T>(
-  { client, name, signal }: Task,
+export async function retryWithBackoff<T>(
+  { client, name, signal }: RetryTask,
   step: () => Promise<T>,
 ): Promise<T | undefined> {
-  const { warn, environment: { clock, random } } = internalsOf(client);
+  const { warn, environment: { clock, random } } = getInternals(client);
   for (let backoffMs = BASE_BACKOFF_MS;; backoffMs = Math.min(backoffMs * 2, MAX_BACKOFF_MS)) {
     try {
       return await step();
@@ -28,7 +28,7 @@ export async function retrying<T>(
       if (PERMANENT_ERRORS.has(kindOf(error))) throw error;
       warn(`${name} failed and will be retried`, error);
     }
-    await new Pause(clock).wait(backoffMs * (0.5 + random.next() / 2), signal);
+    await new Sleeper(clock).wait(backoffMs * (0.5 + random.next() / 2), signal);
     if (signal.aborted) return undefined;
   }
 }

@@ -20,7 +20,7 @@ export class Shutdown {
   readonly #timers = new Set<Timer>();
   readonly #drainTimeout = new AbortController();
   readonly #closeTimeout = new AbortController();
-  #closing: Promise<void> | undefined;
+  #closePromise: Promise<void> | undefined;
   #isClosed = false;
 
   constructor(options: ShutdownOptions) {
@@ -31,10 +31,10 @@ export class Shutdown {
   close(timeoutMs: number): Promise<void> {
     this.#options.running.close();
     if (!this.#isClosed) {
-      this.#abortIn(timeoutMs * DRAIN_FRACTION, this.#drainTimeout);
-      this.#abortIn(timeoutMs, this.#closeTimeout);
+      this.#abortAfter(timeoutMs * DRAIN_FRACTION, this.#drainTimeout);
+      this.#abortAfter(timeoutMs, this.#closeTimeout);
     }
-    return this.#closing ??= this.#close();
+    return this.#closePromise ??= this.#close();
   }
 
   async #close(): Promise<void> {
@@ -49,7 +49,7 @@ export class Shutdown {
     }
   }
 
-  #abortIn(ms: number, controller: AbortController): void {
+  #abortAfter(ms: number, controller: AbortController): void {
     if (ms <= 0) controller.abort();
     else if (ms < Infinity) this.#timers.add(this.#options.clock.timer(ms, () => controller.abort()));
   }

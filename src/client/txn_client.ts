@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation/operation.ts";
-import { CALL_NAMES, checkNames } from "../config/checks.ts";
+import { CALL_OPTION_NAMES, checkNames } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
-import { narrowDefaults } from "../observe/lifecycle.ts";
+import { mergeCallOptions } from "../observe/lifecycle.ts";
 import { openSnapshot, type Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
@@ -79,13 +79,13 @@ export class ConnectedTxnClient implements TxnClient {
   }
 
   with(options: CallOptions): TxnClient {
-    return new ConnectedTxnClient(this.#layers, defaultsOfView(this.#defaults, options));
+    return new ConnectedTxnClient(this.#layers, mergeViewDefaults(this.#defaults, options));
   }
 }
 
-export function defaultsOfView(defaults: CallOptions, options: CallOptions): CallOptions {
-  checkNames("the options of a view", options, CALL_NAMES);
-  return narrowDefaults(defaults, options);
+export function mergeViewDefaults(defaults: CallOptions, options: CallOptions): CallOptions {
+  checkNames("the options of a view", options, CALL_OPTION_NAMES);
+  return mergeCallOptions(defaults, options);
 }
 
 const CLOSE_SCHEMA = schema.object<CloseOptions, { timeoutMs: number | undefined }>({

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { parseHex } from "../bytes/hex.ts";
-import { asBytes, nameOf, utf8Encode } from "../bytes/utf8.ts";
+import { asBytes, describeType, utf8Encode } from "../bytes/utf8.ts";
 import { ARRAY_TAGS, ERRORS, MAJOR, MAX_DEPTH, SIMPLE, TAG, toLittleEndian, VERSION } from "./cbor_tags.ts";
 
 /** Encodes a structured value. An unsupported type is a `TypeError`. */
@@ -281,7 +281,9 @@ class CborWriter {
     const path = this.#path.slice(1, this.#depth + 1).join(".");
     const location = path === "" ? "" : ` at "${path}"`;
     return new TypeError(
-      `Cannot encode ${nameOf(value)}${location}: expected data, such as a plain object, an array or a Map`,
+      `Cannot encode ${
+        describeType(value)
+      }${location}: expected data, such as a plain object, an array or a Map`,
     );
   }
 }

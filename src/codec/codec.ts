@@ -3,12 +3,12 @@
 import {
   type BoundsInput,
   copyRange,
+  createRange,
   isPrefixInput,
   type KeyRange,
-  orderedRange,
   type PrefixInput,
 } from "../bytes/key_range.ts";
-import { toOwnBytes } from "../bytes/ownership.ts";
+import { toBytesCopy } from "../bytes/ownership.ts";
 
 /**
  * Converts values to and from bytes: `decode(encode(value))` equals `value`.
@@ -70,7 +70,7 @@ export function toKeyRange<C extends KeyCodec<unknown>>(codec: C, input: RangeIn
     }
     return copyRange(keys.rangeOfPrefix(input.prefix));
   }
-  return orderedRange(encodeBound(keys, input.start), encodeBound(keys, input.end));
+  return createRange(encodeBound(keys, input.start), encodeBound(keys, input.end));
 }
 
 function encodeBound(
@@ -83,5 +83,5 @@ function encodeBound(
       "Cannot use the range: this key codec does not preserve order, so bounds have no meaning",
     );
   }
-  return toOwnBytes(keys.rangeOfPrefix === undefined ? keys.encode(bound) : keys.rangeOfPrefix(bound).start);
+  return toBytesCopy(keys.rangeOfPrefix === undefined ? keys.encode(bound) : keys.rangeOfPrefix(bound).start);
 }

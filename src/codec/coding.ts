@@ -7,7 +7,7 @@ import { TimeSlicer } from "../async/time/time_slice.ts";
 import { pooledBytes, pooledCopy } from "../bytes/pool.ts";
 import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import {
-  entriesOf,
+  getStorage,
   type KeyArgument,
   type KeyCoding,
   type KeyMap,
@@ -18,12 +18,19 @@ import {
   type BoundsInput,
   type KeyRange,
   type PrefixInput,
+  prefixRange,
   type RangeInput,
   toRange,
-  underPrefix,
 } from "../bytes/key_range.ts";
 import { unshareEmpty } from "../bytes/ownership.ts";
-import { asBytes, assertWellFormed, type KeyInput, nameOf, toBytes, toBytesOr } from "../bytes/utf8.ts";
+import {
+  asBytes,
+  assertWellFormed,
+  describeType,
+  type KeyInput,
+  toBytes,
+  toBytesExpecting,
+} from "../bytes/utf8.ts";
 import { checkMethods, checkNames } from "../config/checks.ts";
 import {
   type BoundOf,
@@ -225,7 +232,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     const relativeKey = this.#hasByteKeys
       ? toRange(range as RangeInput)
       : toKeyRange(this.keys, range as RangeInputOf<K>);
-    return this.prefix.length === 0 ? relativeKey : underPrefix(this.prefix, relativeKey);
+    return this.prefix.length === 0 ? relativeKey : prefixRange(this.prefix, relativeKey);
   }
 
   /**
@@ -238,7 +245,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     clock: Clock,
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
     const timeSlicer = new TimeSlicer(clock);
-    const { table, values } = entriesOf<unknown>(storedEntries);
+    const { table, values } = getStorage<unknown>(storedEntries);
     for (let index = 0; index < values.length; index++) {
       const value = values[index];
       if (value === undefined) table.remove(index);
@@ -255,7 +262,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   #valueBytes(value: ValueIn<V>): Uint8Array {
     return this.#hasByteValues
-      ? toBytesOr(value as KeyInput, EXPECTED_VALUE)
+      ? toBytesExpecting(value as KeyInput, EXPECTED_VALUE)
       : checkEncoded(this.values.encode(value), "value");
   }
 
@@ -302,7 +309,7 @@ function hasEmptyKeyOrValue({ key, value }: Entry): boolean {
 function checkEncoded(encoded: unknown, label: string): Uint8Array {
   const result = asBytes(encoded);
   if (result !== undefined) return result;
-  throw new TypeError(`The codec returned ${nameOf(encoded)} for the ${label}: expected bytes`);
+  throw new TypeError(`The codec returned ${describeType(encoded)} for the ${label}: expected bytes`);
 }
 
 /** Validates a list argument. Strings and byte arrays are iterable, but are rejected as a likely mistake. */
@@ -310,7 +317,9 @@ export function checkIterable<T>(values: Iterable<T>, label: string): Iterable<T
   const value: unknown = values;
   const isIterable = typeof value === "object" && value !== null && Symbol.iterator in value;
   if (isIterable && !ArrayBuffer.isView(value)) return values;
-  throw new TypeError(`Cannot use ${nameOf(value)} as a list of ${label}: expected an iterable of them`);
+  throw new TypeError(
+    `Cannot use ${describeType(value)} as a list of ${label}: expected an iterable of them`,
+  );
 }
 
 const CODEC_NAMES: ReadonlySet<string> = new Set(["key", "value"]);

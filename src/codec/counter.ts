@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The arithmetic of `increment()`, for any codec of numbers or bigints.
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import type { ValueOf } from "./codec.ts";
 import type { ValueIn } from "./coding.ts";
 
@@ -19,7 +19,7 @@ export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 export function resolveDelta(delta: unknown, encode: (value: never) => unknown): bigint | number {
   if (typeof delta === "bigint" || (typeof delta === "number" && Number.isFinite(delta))) return delta;
   if (delta !== undefined) {
-    throw new TypeError(`Cannot increment by ${nameOf(delta)}: expected a finite number`);
+    throw new TypeError(`Cannot increment by ${describeType(delta)}: expected a finite number`);
   }
   const [step, alternative] = [1n, 1].filter((candidate) => canEncode(candidate, encode));
   if (step === undefined) {
@@ -41,7 +41,9 @@ export function addToCounter(value: unknown, delta: bigint | number): bigint | n
   if (value === undefined) return delta;
   if (typeof value === "bigint" && typeof delta === "bigint") return value + delta;
   if (typeof value !== "number" || typeof delta !== "number") {
-    throw new TypeError(`Cannot add a ${typeof delta} to ${nameOf(value)}: expected the same kind of number`);
+    throw new TypeError(
+      `Cannot add a ${typeof delta} to ${describeType(value)}: expected the same kind of number`,
+    );
   }
   const sum = value + delta;
   // Above 2^53, adding 1 can leave a number unchanged, and increments would be lost silently.

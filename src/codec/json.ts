@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
+import { describeType, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
 import { type SchemaCodec, schemaCodec, type SchemaOptions } from "./schema_codec.ts";
@@ -36,7 +36,7 @@ const JSON_FORMAT: Codec<unknown> = {
   encode(value: unknown): Uint8Array {
     const text: string | undefined = JSON.stringify(value);
     if (text === undefined) {
-      throw new TypeError(`Cannot encode ${nameOf(value)} as JSON: it has no JSON representation`);
+      throw new TypeError(`Cannot encode ${describeType(value)} as JSON: it has no JSON representation`);
     }
     return utf8Encode(text);
   },

@@ -2,7 +2,7 @@
 
 import { compareBytes, startsWith } from "../bytes/compare.ts";
 import { concatBytes, EMPTY } from "../bytes/concat.ts";
-import { shortKey } from "../bytes/redact.ts";
+import { redactKey } from "../bytes/redact.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { decodeBytes, encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
@@ -96,7 +96,7 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
   function decodeKey(encoded: Uint8Array): Uint8Array {
     if (encoded.length === 0) return EMPTY;
     if (!startsWith(encoded, prefix)) {
-      const redacted = shortKey(encoded, false);
+      const redacted = redactKey(encoded, false);
       throw new TikvError("codec", `Cannot decode key ${redacted}: it is outside of keyspace ${keyspaceId}`);
     }
     return encoded.subarray(PREFIX_BYTES);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { prefixEnd } from "../bytes/key_range.ts";
-import { asBytes, nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
+import { asBytes, describeType, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { KeyCodec, PrefixKeyCodec } from "./codec.ts";
 
@@ -126,7 +126,7 @@ function viewOf(encoded: Uint8Array, length: number): DataView {
 }
 
 function typeError(value: unknown, expected: string): TypeError {
-  return new TypeError(`Cannot encode ${nameOf(value)}: expected ${expected}`);
+  return new TypeError(`Cannot encode ${describeType(value)}: expected ${expected}`);
 }
 
 const SIGN_BIT = -(2n ** 63n);

@@ -5,7 +5,7 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
-import { nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
+import { describeType, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { checkNames } from "../config/checks.ts";
 import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
@@ -166,7 +166,7 @@ function withVersion(version: number, payload: Uint8Array): Uint8Array {
 function checkArguments(schema: StandardSchema, options: SchemaOptions<never>): void {
   if (typeof schema?.["~standard"]?.validate !== "function") {
     throw new TypeError(
-      `Cannot use ${nameOf(schema)} as a schema: expected a Standard Schema, such as Zod's`,
+      `Cannot use ${describeType(schema)} as a schema: expected a Standard Schema, such as Zod's`,
     );
   }
   checkNames("the options of the codec", options, new Set(["upgrades", "downgrade"]));

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
-import { asBytes, nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
+import { asBytes, describeType, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { PrefixKeyCodec } from "./codec.ts";
 import { getOrderedFloat64, setOrderedFloat64 } from "./scalars.ts";
@@ -45,7 +45,7 @@ export function tuple<T extends readonly TupleItem[]>(): PrefixKeyCodec<T, Tuple
 
 function packTuple(items: unknown): Uint8Array {
   if (!Array.isArray(items)) {
-    throw new TypeError(`Cannot encode ${nameOf(items)} as a tuple: expected an array`);
+    throw new TypeError(`Cannot encode ${describeType(items)} as a tuple: expected an array`);
   }
   const out: number[] = [];
   // for-of, unlike forEach(), also visits the holes of a sparse array.
@@ -82,7 +82,7 @@ function packItem(out: number[], item: unknown, depth: number): void {
 }
 
 function throwUnsupported(item: unknown): never {
-  throw new TypeError(`Cannot encode ${nameOf(item)} in a tuple: expected ${ITEM_TYPES}`);
+  throw new TypeError(`Cannot encode ${describeType(item)} in a tuple: expected ${ITEM_TYPES}`);
 }
 
 function packEscaped(out: number[], code: number, bytes: Uint8Array): void {

@@ -3,11 +3,11 @@
 import { startsWith } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { hex } from "../bytes/hex.ts";
-import { nameOf, toBytes } from "../bytes/utf8.ts";
+import { describeType, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, ValueOf } from "../codec/codec.ts";
 import { type KeyOut, ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
-import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
+import { checkMethods, checkNames, optionNames } from "../config/checks.ts";
 import type { Raw } from "../raw/api.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
@@ -109,7 +109,9 @@ class CollectionDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>
   in(target: ViewsOf<Transaction | Raw | ReaderLike>): never {
     if (typeof target?.sub !== "function") {
       throw new TypeError(
-        `Invalid argument of in(), ${nameOf(target)}: expected a transaction, a snapshot or "client.raw"`,
+        `Invalid argument of in(), ${
+          describeType(target)
+        }: expected a transaction, a snapshot or "client.raw"`,
       );
     }
     const root = target.sub("", { key: bytes, value: bytes });
@@ -149,7 +151,7 @@ function toIndexSpecs(indexes: Readonly<Record<string, unknown>>, isUnique: bool
   return Object.entries(indexes).map(([name, extract]) => {
     if (typeof extract !== "function") {
       throw new TypeError(
-        `Index "${name}" is ${nameOf(extract)}: expected a function of the value`,
+        `Index "${name}" is ${describeType(extract)}: expected a function of the value`,
       );
     }
     // "count" stays a valid index name for compatibility; such an index shadows the method.
@@ -160,7 +162,7 @@ function toIndexSpecs(indexes: Readonly<Record<string, unknown>>, isUnique: bool
   });
 }
 
-const OPTION_NAMES: ReadonlySet<string> = namesOf<CollectionOptions<unknown, unknown, unknown, unknown>>({
+const OPTION_NAMES: ReadonlySet<string> = optionNames<CollectionOptions<unknown, unknown, unknown, unknown>>({
   prefix: true,
   key: true,
   value: true,

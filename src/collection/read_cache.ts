@@ -4,7 +4,7 @@ import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { toRange } from "../bytes/key_range.ts";
-import { pageCallsOf } from "../plan/scan.ts";
+import { createScanContext } from "../plan/scan.ts";
 import { checkScanOptions } from "../plan/scan_options.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import { getViewInternals, type ViewInternals } from "../txn/transaction/composed_call.ts";
@@ -76,7 +76,7 @@ export class ReadCache {
       ? reads.forUpdateSnapshot()
       : reads.snapshot;
     const scan = { ...checkScanOptions(options), name, range, limit, isKeysOnly: false };
-    const scanContext = pageCallsOf(txn.session, { name, options, defaults });
+    const scanContext = createScanContext(txn.session, { name, options, defaults });
     for await (const page of source.scanPages(scan, scanContext)) {
       core.assertActive(name);
       for (const { key, value } of page) yield { key: key.subarray(viewPrefix.length), value };

@@ -3,7 +3,7 @@
 import { concatBytes, EMPTY } from "../bytes/concat.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
-import { copyTree } from "../bytes/ownership.ts";
+import { deepCopy } from "../bytes/ownership.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, KeyOut, ValueOut, ViewRange } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
@@ -84,7 +84,7 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
     return runComposite(this.#root, { name: `${this.#spec.name}.get`, nested: NESTED_CALLS }, async () => {
-      const parts = copyTree(this.#toTuple(value));
+      const parts = deepCopy(this.#toTuple(value));
       const stored = await this.#index.get(parts, options);
       if (stored === undefined) return undefined;
       const [entry] = await this.#loadRecords([this.#toHit({ key: parts, value: stored })], options);

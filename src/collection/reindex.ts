@@ -5,7 +5,7 @@
 import { concatBytes } from "../bytes/concat.ts";
 import { toRange } from "../bytes/key_range.ts";
 import { toBytes } from "../bytes/utf8.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
@@ -49,7 +49,7 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
     throw new UniqueIndexError(message, { key, index, skipped });
   }
   if (skipped.length === 0) return progress;
-  internalsOf(client).warn(
+  getInternals(client).warn(
     `Some records of "${layout.name}" cannot be indexed; reindex() returns them in "skipped"`,
   );
   return { ...progress, skipped };
@@ -71,7 +71,7 @@ export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unkno
     await onProgress?.({ ...totals, skipped, cursor });
   }
   if (result.failed > 0 && job.dryRun !== true) {
-    internalsOf(client).warn(
+    getInternals(client).warn(
       `Some records of "${layout.name}" cannot be migrated; migrate() returns them in "skipped"`,
     );
   }
@@ -89,7 +89,7 @@ async function* repair(
   const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, shouldReencode = false } = job;
   const call = { signal, timeoutMs };
   const onFull = (): void =>
-    internalsOf(client).warn(
+    getInternals(client).warn(
       `The dry run of "${layout.name}" has too many new unique values to find all duplicates among them`,
     );
   const reservations = dryRun ? new UniqueKeyReservations(onFull) : undefined;

@@ -6,7 +6,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
 import { KeyExistsError, TikvError } from "../errors.ts";
-import { checkCallOptions, namesOf } from "../config/checks.ts";
+import { checkCallOptions, optionNames } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import { getViewInternals, runComposite } from "../txn/transaction/composed_call.ts";
 import { IndexUpdate, type RecordWrite } from "./index_update.ts";
@@ -149,7 +149,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 }
 
-const UPDATE_OPTION_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
+const UPDATE_OPTION_NAMES: ReadonlySet<string> = optionNames<UpdateOptions>({
   signal: true,
   timeoutMs: true,
   waitMs: true,

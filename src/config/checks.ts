@@ -2,11 +2,11 @@
 // Option validation. A wrong type is a `TypeError` and a wrong value a `RangeError`; the message names the
 // option, the actual value and the expected one.
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import type { ApiVersionInput, CallOptions } from "../types.ts";
 
 /** The options that every call has. */
-export const CALL_NAMES: ReadonlySet<string> = new Set(["signal", "timeoutMs"]);
+export const CALL_OPTION_NAMES: ReadonlySet<string> = new Set(["signal", "timeoutMs"]);
 
 // The maximum number of option names listed in an error message.
 const MAX_LISTED_NAMES = 8;
@@ -21,21 +21,23 @@ export interface NumberRule {
 /**
  * Returns the field names of an interface for {@linkcode checkNames}. Omitting a field is a compile error.
  */
-export function namesOf<T extends object>(names: { readonly [N in keyof T]-?: true }): ReadonlySet<string> {
+export function optionNames<T extends object>(
+  names: { readonly [N in keyof T]-?: true },
+): ReadonlySet<string> {
   return new Set(Object.keys(names));
 }
 
 /** Rejects unknown fields, and suggests the closest known name. */
 export function checkNames(description: string, options: object, knownNames: ReadonlySet<string>): void {
   if (options === null || typeof options !== "object" || Array.isArray(options)) {
-    throw new TypeError(`Cannot use ${nameOf(options)} as ${description}: expected an object`);
+    throw new TypeError(`Cannot use ${describeType(options)} as ${description}: expected an object`);
   }
   for (const name of Object.keys(options)) {
     if (knownNames.has(name)) continue;
-    const nearest = nearestName(name, knownNames);
+    const suggestion = closestName(name, knownNames);
     const names = Array.from(knownNames, (knownName) => `"${knownName}"`).join(", ");
     const expectedHint = knownNames.size <= MAX_LISTED_NAMES ? `, expected ${names}` : "";
-    const hint = nearest === undefined ? expectedHint : `, did you mean "${nearest}"`;
+    const hint = suggestion === undefined ? expectedHint : `, did you mean "${suggestion}"`;
     throw new TypeError(`Cannot use ${description}: unknown option "${name}"${hint}`);
   }
 }
@@ -43,7 +45,7 @@ export function checkNames(description: string, options: object, knownNames: Rea
 /** Rejects unknown call options. By default only `signal` and `timeoutMs` are known. */
 export function checkCallOptions(
   options: object | undefined,
-  knownNames: ReadonlySet<string> = CALL_NAMES,
+  knownNames: ReadonlySet<string> = CALL_OPTION_NAMES,
 ): void {
   if (options !== undefined) checkNames("the options of the call", options, knownNames);
 }
@@ -57,7 +59,7 @@ export function checkSignalAndTimeout({ signal, timeoutMs }: CallOptions): void 
 /** Returns `table[value]`; throws if there is no such key. */
 export function checkOneOf<T>(name: string, value: string, table: Readonly<Record<string, T>>): T {
   if (typeof value !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);
+    throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a string`);
   }
   if (!Object.hasOwn(table, value)) {
     const expected = Object.keys(table).map((key) => `"${key}"`).join(", ");
@@ -75,14 +77,14 @@ export function checkApiVersion(value: unknown): "v1" | "v1ttl" | "v2" {
     ? `"${value}"`
     : isStringOrNumber
     ? String(value)
-    : nameOf(value);
+    : describeType(value);
   const message = `Cannot use ${displayValue} as "apiVersion": expected 1, "v1ttl" or 2`;
   throw isStringOrNumber ? new RangeError(message) : new TypeError(message);
 }
 
 export function checkNumber(name: string, value: unknown, rule: NumberRule): number {
   if (typeof value !== "number") {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a number`);
+    throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a number`);
   }
   const isWhole = rule.isWhole === true;
   // The condition is negated so that NaN is rejected.
@@ -99,7 +101,7 @@ export function checkNumber(name: string, value: unknown, rule: NumberRule): num
 /** Validates a positive, finite number of milliseconds. */
 export function checkTimeout(name: string, value: unknown): number {
   if (typeof value !== "number") {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a number of milliseconds`);
+    throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a number of milliseconds`);
   }
   if (!(value > 0 && value < Infinity)) {
     throw new RangeError(
@@ -111,39 +113,39 @@ export function checkTimeout(name: string, value: unknown): number {
 
 export function checkBoolean(name: string, value: unknown): boolean {
   if (typeof value === "boolean") return value;
-  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a boolean`);
+  throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a boolean`);
 }
 
 /** Converts store labels to a map; empty if undefined. */
 export function checkLabels(name: string, labels: unknown): ReadonlyMap<string, string> {
   if (labels === undefined) return new Map();
-  const entries = entriesOf(name, labels);
+  const entries = checkEntries(name, labels);
   for (const [key, value] of entries) {
     if (typeof value === "string") continue;
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}.${key}": expected a string`);
+    throw new TypeError(`Cannot use ${describeType(value)} as "${name}.${key}": expected a string`);
   }
   return new Map(entries as [string, string][]);
 }
 
 /** Returns the entries of an object or a `Map`, including a `Map` from another realm. */
-export function entriesOf(name: string, value: unknown): [string, unknown][] {
+export function checkEntries(name: string, value: unknown): [string, unknown][] {
   const isMap = Object.prototype.toString.call(value) === "[object Map]";
   if (isMap) return [...value as Map<string, unknown>];
   if (typeof value === "object" && value !== null && !(Symbol.iterator in value)) {
     return Object.entries(value);
   }
-  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected an object or a Map`);
+  throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected an object or a Map`);
 }
 
 export function checkString(name: string, value: string | undefined): string | undefined {
   if (value === undefined || typeof value === "string") return value;
-  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);
+  throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a string`);
 }
 
 /** Accepts a function or undefined. */
 export function checkFunction(name: string, value: unknown): void {
   if (value === undefined || typeof value === "function") return;
-  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a function`);
+  throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a function`);
 }
 
 /** Accepts an `AbortSignal` or undefined. */
@@ -153,7 +155,7 @@ export function checkSignal(value: unknown): void {
   if (typeof value === "object" && value !== null && "aborted" in value && "addEventListener" in value) {
     return;
   }
-  throw new TypeError(`Cannot use ${nameOf(value)} as "signal": expected an AbortSignal`);
+  throw new TypeError(`Cannot use ${describeType(value)} as "signal": expected an AbortSignal`);
 }
 
 /** Accepts an object with all of the methods, or undefined. */
@@ -165,14 +167,14 @@ export function checkMethods(name: string, value: unknown, methods: readonly str
     if (!hasMethod) {
       const hint = typeof value === "function" ? "; did you mean to call it?" : "";
       throw new TypeError(
-        `Cannot use ${nameOf(value)} as "${name}": expected an object with a method "${method}"${hint}`,
+        `Cannot use ${describeType(value)} as "${name}": expected an object with a method "${method}"${hint}`,
       );
     }
   }
 }
 
 /** Returns the closest known name, if it is close enough to be a typo. */
-export function nearestName(name: string, knownNames: ReadonlySet<string>): string | undefined {
+export function closestName(name: string, knownNames: ReadonlySet<string>): string | undefined {
   let best: string | undefined;
   let bestDistance = Math.max(2, Math.floor(name.length / 3)) + 1;
   for (const candidate of knownNames) {

@@ -4,8 +4,8 @@
 
 import type { Transport as ConnectTransport } from "@connectrpc/connect";
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
-import { HAS_REQUEST_SCOPES, memoryDefault } from "../async/runtime.ts";
-import { asBytes, nameOf } from "../bytes/utf8.ts";
+import { defaultMemoryLimit, IS_WORKERD } from "../async/runtime.ts";
+import { asBytes, describeType } from "../bytes/utf8.ts";
 import type { Observer } from "../observe/events.ts";
 import type { LoggerLike } from "../observe/logger.ts";
 import type { MeterLike } from "../observe/meter.ts";
@@ -13,7 +13,7 @@ import type { RequestTrace } from "../observe/request_trace.ts";
 import type { TracerLike } from "../observe/tracer.ts";
 import type { Interceptor } from "../observe/interceptor.ts";
 import type { ApiVersionInput, TransactionIsolation } from "../types.ts";
-import { checkApiVersion, checkBoolean, checkLabels, checkMethods, entriesOf } from "./checks.ts";
+import { checkApiVersion, checkBoolean, checkEntries, checkLabels, checkMethods } from "./checks.ts";
 import { batchPolicy, type CustomBatchPolicy } from "./batch_policy.ts";
 import * as schema from "./schema.ts";
 
@@ -605,11 +605,11 @@ export type CheckedClientOptions = schema.Checked<CurrentOptions, ConvertedOptio
 
 const pem = schema.asGiven<string | Uint8Array>((name, value) => {
   if (typeof value === "string" || asBytes(value) !== undefined) return;
-  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected PEM text or bytes`);
+  throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected PEM text or bytes`);
 });
 
 /** The schema of {@linkcode TlsOptions}. */
-export const TLS: schema.Of<TlsOptions> = schema.object<TlsOptions>({
+export const TLS_SCHEMA: schema.Of<TlsOptions> = schema.object<TlsOptions>({
   ca: pem,
   cert: pem,
   key: pem,
@@ -651,7 +651,7 @@ const RESOURCE_CONTROL_SCHEMA = schema.object<ResourceControlOptions, { version2
 }).nested();
 
 /** The schema of {@linkcode ClientOptions}, in the order of the interface. */
-export const CLIENT: schema.Of<CurrentOptions, ConvertedOptions> = schema.object<
+export const CLIENT_SCHEMA: schema.Of<CurrentOptions, ConvertedOptions> = schema.object<
   CurrentOptions,
   ConvertedOptions
 >({
@@ -692,18 +692,18 @@ export const CLIENT: schema.Of<CurrentOptions, ConvertedOptions> = schema.object
   compression: schema.oneOf("none", "gzip").default("none"),
   maxInFlightRequests: schema.integer(1).default(16_384),
   regionConcurrency: schema.integer(1).default(32),
-  regionCacheBytes: schema.integer(1).default(memoryDefault({ standardMib: 64, workersMib: 8 })),
+  regionCacheBytes: schema.integer(1).default(defaultMemoryLimit({ standardMib: 64, workersMib: 8 })),
   regionCacheTtlMs: schema.duration.default(600_000),
   storeLivenessTimeoutMs: schema.duration.default(1_000),
   regionsRefreshMs: schema.duration.default(0),
   storesRefreshMs: schema.duration.default(60_000),
   keepAliveMs: schema.duration.default(10_000),
   keepAliveTimeoutMs: schema.duration.default(3_000),
-  idleCloseMs: schema.duration.default(HAS_REQUEST_SCOPES ? 10_000 : 180_000),
+  idleCloseMs: schema.duration.default(IS_WORKERD ? 10_000 : 180_000),
   windowBytes: schema.integer(65_535, 2 ** 31 - 1).default(4 * 1024 * 1024),
   // The length prefix of a gRPC frame has 32 bits.
   maxResponseBytes: schema.integer(1, 0xffff_ffff).default(
-    memoryDefault({ standardMib: 64, workersMib: 16 }),
+    defaultMemoryLimit({ standardMib: 64, workersMib: 16 }),
   ),
   maxKeyBytes: schema.integer(1).default(8 * 1024),
   maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),
@@ -724,7 +724,7 @@ export const CLIENT: schema.Of<CurrentOptions, ConvertedOptions> = schema.object
   gcSchedule: GC_SCHEDULE_SCHEMA.nested(),
   interceptors: schema.custom(checkInterceptors).default([]),
   tracer: schema.methods("startSpan"),
-  // Validated by `requestTracerOf()`, which also validates each result if the option is a function.
+  // Validated by `createRequestTracer()`, which also validates each result if the option is a function.
   requestTrace: schema.any(),
   meter: schema.methods("createHistogram", "createCounter"),
   slowCallMs: schema.duration.default(Infinity),
@@ -753,7 +753,7 @@ function notEmpty(expected: string): (value: string, name: string) => string {
 }
 
 function checkTls(name: string, options: TlsOptions): TlsOptions {
-  const { cert, key } = TLS.read("the TLS options", options, `${name}.`);
+  const { cert, key } = TLS_SCHEMA.read("the TLS options", options, `${name}.`);
   if ((cert === undefined) !== (key === undefined)) {
     throw new TypeError('Cannot use one of "tls.cert" and "tls.key": expected both or none');
   }
@@ -761,10 +761,10 @@ function checkTls(name: string, options: TlsOptions): TlsOptions {
 }
 
 function checkAddressMap(name: string, map: unknown): ReadonlyMap<string, string> {
-  const entries = entriesOf(name, map);
+  const entries = checkEntries(name, map);
   for (const address of entries.flatMap(([from, to]) => [from, to])) {
     if (typeof address !== "string") {
-      throw new TypeError(`Cannot use ${nameOf(address)} in "${name}": expected strings`);
+      throw new TypeError(`Cannot use ${describeType(address)} in "${name}": expected strings`);
     }
     const port = Number(HOST_AND_PORT.exec(address)?.[2]);
     if (!(port > 0 && port < 65_536)) {
@@ -784,11 +784,11 @@ function checkResourceControl(
 
 function checkInterceptors(name: string, interceptors: readonly Interceptor[]): readonly Interceptor[] {
   if (!Array.isArray(interceptors)) {
-    throw new TypeError(`Cannot use ${nameOf(interceptors)} as "${name}": expected an array`);
+    throw new TypeError(`Cannot use ${describeType(interceptors)} as "${name}": expected an array`);
   }
   for (const interceptor of interceptors) {
     if (typeof interceptor !== "function") {
-      throw new TypeError(`Cannot use ${nameOf(interceptor)} in "${name}": expected functions`);
+      throw new TypeError(`Cannot use ${describeType(interceptor)} in "${name}": expected functions`);
     }
   }
   return Object.freeze([...interceptors]);

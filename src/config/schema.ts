@@ -7,7 +7,7 @@
 //
 // Schemas compose by spreading their `fields`.
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   assertValidTs,
@@ -26,9 +26,9 @@ import {
  * The validated form of the options `O`. Numbers, booleans and unions of string literals have a default;
  * other options may be undefined. `Changed` lists the exceptions, and the options that are converted.
  */
-export type Checked<O, Changed = unknown> =
-  & Readonly<Changed>
-  & { readonly [N in Exclude<keyof O, keyof Changed>]: WithDefault<O[N]> };
+export type Checked<O, Overrides = unknown> =
+  & Readonly<Overrides>
+  & { readonly [N in Exclude<keyof O, keyof Overrides>]: WithDefault<O[N]> };
 
 /** The current name of each deprecated option. If both are given, the current one takes precedence. */
 export type Aliases = Readonly<Record<string, string>>;
@@ -46,14 +46,14 @@ export type Fields<O, S> = {
  * The definition of one option. `check` converts an `In` to an `Out` or throws; an omitted option has the
  * value `absent`.
  */
-export class Field<in In, out Out, out Absent = undefined> {
+export class Field<in In, out Out, out Default = undefined> {
   readonly check: (name: string, value: In) => Out;
-  readonly absent: Absent;
+  readonly fallback: Default;
   readonly isRequired: boolean;
 
-  constructor(check: (name: string, value: In) => Out, absent: Absent, isRequired = false) {
+  constructor(check: (name: string, value: In) => Out, fallback: Default, isRequired = false) {
     this.check = check;
-    this.absent = absent;
+    this.fallback = fallback;
     this.isRequired = isRequired;
   }
 
@@ -68,8 +68,11 @@ export class Field<in In, out Out, out Absent = undefined> {
   }
 
   /** Treats `null` as omitted. Only for backward compatibility with options that already accepted `null`. */
-  orNull(): Field<In, Out | Absent, Absent> {
-    return new Field((name, value) => value === null ? this.absent : this.check(name, value), this.absent);
+  orNull(): Field<In, Out | Default, Default> {
+    return new Field(
+      (name, value) => value === null ? this.fallback : this.check(name, value),
+      this.fallback,
+    );
   }
 
   /** Adds a further check or a conversion. */
@@ -94,7 +97,7 @@ export class Schema<O, S> {
     this.names = new Set([...Object.keys(fields), ...aliasNames]);
     this.#aliases = aliases;
     this.#fieldsByName = new Map(fieldEntries);
-    this.#defaults = Object.fromEntries(fieldEntries.map(([name, field]) => [name, field.absent]));
+    this.#defaults = Object.fromEntries(fieldEntries.map(([name, field]) => [name, field.fallback]));
     this.#hasRequired = fieldEntries.some(([, field]) => field.isRequired);
   }
 
@@ -141,23 +144,23 @@ export class Schema<O, S> {
 }
 
 /** Declares the schema of the options `O`; see {@linkcode Checked} for `Changed`. */
-export function object<O, Changed = unknown>(
-  fields: Fields<O, Checked<O, Changed>>,
+export function object<O, Overrides = unknown>(
+  fields: Fields<O, Checked<O, Overrides>>,
   aliases?: Aliases,
-): Of<O, Changed> {
+): Of<O, Overrides> {
   return new Schema(fields, aliases);
 }
 
 /** Declares the schema of a call's options; `signal` and `timeoutMs` are added to the fields. */
-export function call<O extends CallOptions, Changed = unknown>(
-  fields: Fields<Omit<O, keyof CallOptions>, Checked<O, Call & Changed>>,
+export function call<O extends CallOptions, Overrides = unknown>(
+  fields: Fields<Omit<O, keyof CallOptions>, Checked<O, Call & Overrides>>,
   aliases?: Aliases,
-): Of<O, Call & Changed> {
+): Of<O, Call & Overrides> {
   return new Schema({ ...CALL, ...fields } as never, aliases);
 }
 
 /** The type of an exported schema. */
-export type Of<O, Changed = unknown> = Schema<O, Checked<O, Changed>>;
+export type Of<O, Overrides = unknown> = Schema<O, Checked<O, Overrides>>;
 
 /** An option with a custom check, which must also validate the runtime type. */
 export function custom<In, Out>(check: (name: string, value: In) => Out): Field<In, Out> {
@@ -210,7 +213,7 @@ export function methods<T extends object>(...names: string[]): Field<T, T> {
 export function bigint<T extends bigint>(): Field<T, T> {
   return asGiven((name, value) => {
     if (typeof value === "bigint") return;
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a bigint`);
+    throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a bigint`);
   });
 }
 
@@ -226,7 +229,7 @@ export const uint64: Field<number | bigint, bigint> = custom((name, value) => {
 /** A timestamp that PD can have issued. */
 export const timestamp: Field<Timestamp, Timestamp> = asGiven((name, value) => {
   if (typeof value === "bigint") return assertValidTs(name, value);
-  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a timestamp`);
+  throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a timestamp`);
 });
 
 export const boolean: Field<boolean, boolean> = custom(checkBoolean);

@@ -4,10 +4,15 @@
 import { DialTimes } from "../observe/dial_times.ts";
 import type { Observer } from "../observe/events.ts";
 import { meteringObserver } from "../observe/meter.ts";
-import { observerOf } from "../observe/observers.ts";
-import { type RequestTracer, requestTracerOf } from "../observe/request_trace.ts";
+import { createObserver } from "../observe/observers.ts";
+import { createRequestTracer, type RequestTracer } from "../observe/request_trace.ts";
 import { GuardedTracer } from "../observe/tracer.ts";
-import { type CheckedClientOptions, CLIENT, type ClientOptions, TLS } from "./client_options.ts";
+import {
+  type CheckedClientOptions,
+  CLIENT_SCHEMA,
+  type ClientOptions,
+  TLS_SCHEMA,
+} from "./client_options.ts";
 
 export type { ClientOptions, DialTarget, ResolveAddress } from "./client_options.ts";
 
@@ -28,53 +33,53 @@ export interface Settings
 
 /** Checks options and fills in the defaults; see {@linkcode ClientOptions} for each. */
 export function resolveSettings(options: ClientOptions = {}): Settings {
-  return settingsOf(checkOptions(options), meteringObserver);
+  return buildSettings(checkOptions(options), meteringObserver);
 }
 
 /** Validates each option individually, and applies its default. */
 export function checkOptions(options: ClientOptions): CheckedClientOptions {
-  const misplacedTlsOption = Object.keys(options ?? {}).find((name) => TLS.names.has(name));
+  const misplacedTlsOption = Object.keys(options ?? {}).find((name) => TLS_SCHEMA.names.has(name));
   if (misplacedTlsOption !== undefined) {
     throw new TypeError(
       `Cannot use the options: unknown option "${misplacedTlsOption}", did you mean "tls.${misplacedTlsOption}"`,
     );
   }
-  return CLIENT.read("the options", options);
+  return CLIENT_SCHEMA.read("the options", options);
 }
 
 /**
  * Combines validated options into settings. `metering` is injected so that its code stays out of the
  * `connectTxn()` bundle.
  */
-export function settingsOf(
+export function buildSettings(
   { zone, logger, meter, tracer, requestTrace, ...checked }: CheckedClientOptions,
-  metering?: typeof meteringObserver,
+  createMeterObserver?: typeof meteringObserver,
 ): Settings {
   if (checked.gcSchedule !== undefined && checked.dataMode === "raw") {
     throw new TypeError('Cannot use "gcSchedule" with "dataMode" "raw": GC needs a client for transactions');
   }
   const { clock } = checked.environment;
   const dials = checked.slowCallMs === Infinity ? undefined : new DialTimes(clock);
-  const observe = observerOf({
+  const observe = createObserver({
     ...checked,
     logger,
-    meter: meter && metering?.(meter, checked.keyspace),
+    meter: meter && createMeterObserver?.(meter, checked.keyspace),
     dials,
   });
   return Object.freeze({
     ...checked,
-    ...apiOf(checked),
+    ...resolveApiVersion(checked),
     labels: withZone(checked.labels, zone),
     tracer: tracer === undefined ? undefined : new GuardedTracer(tracer, { observe, clock }),
     requestTrace: tracer === undefined && requestTrace === undefined
       ? undefined
-      : requestTracerOf(requestTrace, observe),
+      : createRequestTracer(requestTrace, observe),
     observe,
     dials,
   });
 }
 
-function apiOf(
+function resolveApiVersion(
   { keyspace, apiVersion = keyspace === undefined ? "v1" : "v2" }: Pick<
     CheckedClientOptions,
     "apiVersion" | "keyspace"

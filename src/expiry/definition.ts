@@ -2,10 +2,10 @@
 
 import { startsWith } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
-import { nameOf, toBytes } from "../bytes/utf8.ts";
+import { describeType, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { ROOT_CODING, subCoding } from "../codec/coding.ts";
-import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
+import { checkMethods, checkNames, optionNames } from "../config/checks.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Timestamp } from "../types.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
@@ -86,7 +86,9 @@ class ExpiringDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       if ("commit" in view) return new ExpiringTxnView(view, this.#layout);
       if ("ts" in view) return new ExpiringEntries(view, view.ts, this.#layout);
     }
-    throw new TypeError(`Invalid argument of in(), ${nameOf(view)}: expected a transaction or a snapshot`);
+    throw new TypeError(
+      `Invalid argument of in(), ${describeType(view)}: expected a transaction or a snapshot`,
+    );
   }
 
   async get(
@@ -106,7 +108,7 @@ class ExpiringDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 }
 
-const OPTION_NAMES: ReadonlySet<string> = namesOf<ExpiringOptions<unknown, unknown>>({
+const OPTION_NAMES: ReadonlySet<string> = optionNames<ExpiringOptions<unknown, unknown>>({
   prefix: true,
   key: true,
   value: true,

@@ -2,12 +2,12 @@
 
 import { systemClock } from "../async/time/clock.ts";
 import { concatBytes } from "../bytes/concat.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
-import { CALL_NAMES, checkNames, checkNumber, namesOf } from "../config/checks.ts";
+import { CALL_OPTION_NAMES, checkNames, checkNumber, optionNames } from "../config/checks.ts";
 import { prefixOfView, TypedReader } from "../plan/typed_reader.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
@@ -86,7 +86,7 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
   const { value, expiresAtMs } = entry;
   // Use the later of two clocks: the wall clock may lag PD's, and the cluster time estimate stops while the
   // machine is suspended.
-  const estimateMs = Math.max(systemClock.wallNow(), internalsOf(client).clusterTimeMs() ?? Infinity);
+  const estimateMs = Math.max(systemClock.wallNow(), getInternals(client).clusterTimeMs() ?? Infinity);
   if (expiresAtMs !== Infinity && expiresAtMs <= estimateMs) {
     const snapshot = await client.snapshot(options);
     // The entry may have been overwritten after the read and before it expired, so read it again.
@@ -194,5 +194,5 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
 
 /** The maximum `Date` value. */
 const MAX_TIME_MS = 8.64e15;
-const EXPIRY_NAMES: ReadonlySet<string> = namesOf<ExpiryOptions>({ ttlMs: true, expiresAtMs: true });
-const TOUCH_NAMES: ReadonlySet<string> = new Set([...EXPIRY_NAMES, ...CALL_NAMES]);
+const EXPIRY_NAMES: ReadonlySet<string> = optionNames<ExpiryOptions>({ ttlMs: true, expiresAtMs: true });
+const TOUCH_NAMES: ReadonlySet<string> = new Set([...EXPIRY_NAMES, ...CALL_OPTION_NAMES]);

@@ -8,18 +8,18 @@ import { bytes } from "../codec/scalars.ts";
 import { Schema } from "../config/schema.ts";
 import {
   type CheckedScan,
-  limitFrom,
-  SCAN_OPTIONS,
+  limitField,
+  SCAN_OPTIONS_SCHEMA,
   type ScanOptions,
   type ScanRequest,
 } from "../plan/scan_options.ts";
 import {
   type ByteSource,
+  createReadNames,
+  type PageOpener,
   type Pages,
   prefixOfView,
   type ReadNames,
-  readNamesOf,
-  type ScanPass,
 } from "../plan/typed_reader.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { type CallOptions, type Entry, MAX_TS, physicalMsOf, type Timestamp } from "../types.ts";
@@ -86,7 +86,7 @@ export class ExpiringSource implements ByteSource {
     return liveEntries;
   }
 
-  scan(scan: ScanRequest): ScanPass {
+  scan(scan: ScanRequest): PageOpener {
     return (limit) => this.#livePages({ ...scan, limit });
   }
 
@@ -220,11 +220,11 @@ const INDEX_SCAN_THRESHOLD = 8;
 const PAGE_KEYS = 256;
 
 const BYTES = { key: bytes, value: bytes };
-const NAMES = readNamesOf("expiry");
+const NAMES = createReadNames("expiry");
 // Unlike other scans, scans of expiring entries accept a limit of 0.
 const EXPIRING_SCAN = new Schema<ScanOptions<unknown>, CheckedScan>({
-  ...SCAN_OPTIONS.fields,
-  limit: limitFrom(0),
+  ...SCAN_OPTIONS_SCHEMA.fields,
+  limit: limitField(0),
 });
 const NON_YIELDING_CLOCK: Clock = {
   now: systemClock.now,

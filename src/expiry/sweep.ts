@@ -5,7 +5,7 @@
 import type { Timer } from "../async/time/clock.ts";
 import { keyAfter } from "../bytes/key_range.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { bytes } from "../codec/scalars.ts";
 import { kindOf, TikvError } from "../errors.ts";
@@ -92,7 +92,7 @@ export class IndexSweep {
   }
 
   #planScans(nowMs: number): ShardScan[] {
-    const firstShard = Math.floor(internalsOf(this.#client).environment.random.next() * SHARDS);
+    const firstShard = Math.floor(getInternals(this.#client).environment.random.next() * SHARDS);
     return Array.from({ length: SHARDS }, (_, i) => {
       const shard = (firstShard + i) % SHARDS;
       const watermark = this.#watermarks.get(shard);
@@ -129,7 +129,7 @@ export class IndexSweep {
         throw error;
       }
       if (error.kind === "undetermined") {
-        internalsOf(this.#client).warn(
+        getInternals(this.#client).warn(
           "A commit of the expiry sweep is undetermined; the next sweep retries",
           error,
         );
@@ -161,7 +161,7 @@ export class IndexSweep {
     try {
       return decodeExpiring(value).expiresAtMs;
     } catch (error) {
-      internalsOf(this.#client).warn("The expiry sweep kept a value that has no valid expiry header", error);
+      getInternals(this.#client).warn("The expiry sweep kept a value that has no valid expiry header", error);
       return Infinity;
     }
   }
@@ -193,7 +193,7 @@ export function startSweeper(
 ): Sweeper {
   const parsedOptions = SWEEPER_SCHEMA.read("the options of the sweeper", options);
   checkMethods("client", client, ["transaction"]);
-  const { warn, environment: clientEnvironment } = internalsOf(client);
+  const { warn, environment: clientEnvironment } = getInternals(client);
   const { everyMs: intervalMs, onError, environment = clientEnvironment, ...callOptions } = parsedOptions;
   const { clock, random } = environment;
   const end = new AbortController();

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { parseHex } from "../bytes/hex.ts";
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { packEntryKey } from "./key.ts";
 import { checkSchedule } from "./limits.ts";
 import type { AtomicWrite, Check, Message, Mutation } from "./request.ts";
@@ -154,7 +154,7 @@ function parseVersionstamp(versionstamp: string | null | undefined): Uint8Array 
   if (versionstamp === null || versionstamp === undefined) return undefined;
   if (typeof versionstamp === "string" && /^[\da-f]{20}$/i.test(versionstamp)) return parseHex(versionstamp);
   throw new TypeError(
-    `Invalid versionstamp: expected 20 hex digits or null, received ${nameOf(versionstamp)}`,
+    `Invalid versionstamp: expected 20 hex digits or null, received ${describeType(versionstamp)}`,
   );
 }
 

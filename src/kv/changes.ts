@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // KV watches. Keys are reread after a local write or a change feed event, and polled if there is no feed.
 
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { decodeExpiring } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
-import { Pause } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/pause.ts";
 import { type KvRow, ROW } from "./row.ts";
 import type { KvStore } from "./store.ts";
-import { retrying, type Task } from "../client/retrying.ts";
+import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";
 import { kindOf } from "../errors.ts";
 
 /** The current row of each watched key. */
@@ -25,8 +25,8 @@ export async function* watchStates(
   const { client } = store;
   const abortController = new AbortController();
   const signal = AbortSignal.any([callerSignal, abortController.signal]);
-  const { clock } = internalsOf(client).environment;
-  const pause = new Pause(clock);
+  const { clock } = getInternals(client).environment;
+  const pause = new Sleeper(clock);
   const wake = (): void => pause.wake();
   for (const key of keys) store.local.subscribe(store.topicOf(key), wake, signal);
   let hasFeed = false;
@@ -45,7 +45,7 @@ export async function* watchStates(
   try {
     await store.pendingWrites(keys);
     while (!signal.aborted) {
-      const result = await retrying(
+      const result = await retryWithBackoff(
         { client, name: "Reading watched KV keys", signal },
         () => readState(store, keys),
       );
@@ -88,13 +88,13 @@ async function readState(
 }
 
 /** Keeps a change feed open until the signal aborts. Ends early if there is no feed: the caller then polls. */
-export async function runFeed(task: Task, consume: () => Promise<void>): Promise<void> {
+export async function runFeed(task: RetryTask, consume: () => Promise<void>): Promise<void> {
   try {
-    await retrying(task, consume);
+    await retryWithBackoff(task, consume);
   } catch (error) {
     // There is no change feed before TiKV 7.5, or for some ranges in API version 1.
     if (error instanceof RangeError || ["unsupported", "closed"].includes(kindOf(error))) return;
-    internalsOf(task.client).warn(`${task.name} failed; falling back to polling`, error);
+    getInternals(task.client).warn(`${task.name} failed; falling back to polling`, error);
   }
 }
 

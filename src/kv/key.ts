@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { tuple, type TupleItem } from "../codec/tuple.ts";
 import type { KvKey } from "./types.ts";
 
 /** Encodes a key with the order-preserving tuple encoding. */
 export function packKey(key: KvKey): Uint8Array {
-  if (!Array.isArray(key)) throw new TypeError(`Key must be an array: received ${nameOf(key)}`);
+  if (!Array.isArray(key)) throw new TypeError(`Key must be an array: received ${describeType(key)}`);
   return TUPLE.encode(Array.from(key, itemOf));
 }
 
@@ -30,7 +30,9 @@ function itemOf(part: unknown): TupleItem {
     throw new TypeError("Invalid key part: a bigint must fit in 255 bytes");
   }
   throw new TypeError(
-    `Invalid key part: expected a Uint8Array, string, number, bigint or boolean, received ${nameOf(part)}`,
+    `Invalid key part: expected a Uint8Array, string, number, bigint or boolean, received ${
+      describeType(part)
+    }`,
   );
 }
 

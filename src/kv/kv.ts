@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { HAS_REQUEST_SCOPES } from "../async/runtime.ts";
+import { IS_WORKERD } from "../async/runtime.ts";
 import { keyAfter } from "../bytes/key_range.ts";
-import { nameOf } from "../bytes/utf8.ts";
-import { internalsOf } from "../client/internals.ts";
+import { describeType } from "../bytes/utf8.ts";
+import { getInternals } from "../client/internals.ts";
 import type { Client } from "../client/client.ts";
 import type { Sweeper } from "../expiry/types.ts";
 import { checkMethods } from "../config/checks.ts";
@@ -115,7 +115,7 @@ class Database implements Kv {
   async listenQueue(handler: (value: any) => Promise<void> | void): Promise<void> {
     if (this.#abortController.signal.aborted) throw new Error("Queue already closed");
     if (typeof handler !== "function") {
-      throw new TypeError(`Queue handler must be a function: received ${nameOf(handler)}`);
+      throw new TypeError(`Queue handler must be a function: received ${describeType(handler)}`);
     }
     const deliver = async (payload: Uint8Array): Promise<void> => await handler(decodeV8(payload));
     await new QueueListener(this.#store, deliver, this.#abortController.signal).run();
@@ -143,7 +143,7 @@ class Database implements Kv {
     );
     return new ReadableStream({
       pull: async (controller) => {
-        internalsOf(this.#store.client).assertInScope?.();
+        getInternals(this.#store.client).assertInScope?.();
         try {
           const { done, value } = await states.next();
           if (abortController.signal.aborted) return;
@@ -157,7 +157,7 @@ class Database implements Kv {
       cancel: () => abortController.abort(),
       // No read-ahead in a Worker: a read could otherwise wait for a pull started by another request, which
       // may have ended.
-    }, { highWaterMark: HAS_REQUEST_SCOPES ? 0 : 1 });
+    }, { highWaterMark: IS_WORKERD ? 0 : 1 });
   }
 
   commitVersionstamp(): symbol {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { kindOf } from "../errors.ts";
 import { packKey, unpackKey } from "./key.ts";
 import { checkRead } from "./limits.ts";
@@ -131,7 +131,11 @@ function checkCount(name: string, value: number): number {
 }
 
 function formatValue(value: unknown): string {
-  return typeof value === "string" ? `"${value}"` : typeof value === "number" ? String(value) : nameOf(value);
+  return typeof value === "string"
+    ? `"${value}"`
+    : typeof value === "number"
+    ? String(value)
+    : describeType(value);
 }
 
 interface ListRange {

@@ -2,7 +2,7 @@
 // State shared by all KV databases on one client, so that two handles of a database behave like one.
 
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import { WriteQueue } from "../txn/write_queue.ts";
@@ -25,7 +25,7 @@ export class LocalState {
 
   private constructor(client: Client) {
     this.#client = client;
-    const { draining = client } = internalsOf(client);
+    const { draining = client } = getInternals(client);
     const timestamp = async (): Promise<Timestamp> =>
       client.isClosed ? await draining.transaction(({ startTs }) => startTs) : (await client.snapshot()).ts;
     this.writes = new WriteQueue(client, {
@@ -62,7 +62,7 @@ export class LocalState {
   /** Takes a snapshot. It reuses a timestamp younger than `maxAgeMs`, unless this client has written since. */
   async snapshot(maxAgeMs: number): Promise<Snapshot> {
     const [lastSnapshot, generation] = [this.#lastSnapshot, this.#generation];
-    const atMs = internalsOf(this.#client).environment.clock.now();
+    const atMs = getInternals(this.#client).environment.clock.now();
     if (lastSnapshot?.generation === generation && atMs - lastSnapshot.atMs < maxAgeMs) {
       return await this.#client.snapshot({ ts: lastSnapshot.ts });
     }

@@ -6,7 +6,7 @@ import { concatBytes } from "../bytes/concat.ts";
 import { toRange } from "../bytes/key_range.ts";
 import { utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { structured } from "../codec/structured.ts";
 import { tuple } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
@@ -85,7 +85,7 @@ export class MessageQueue {
    * none).
    */
   async *events(signal: AbortSignal): AsyncGenerator<{ atMs: number; dueMs: number }, void, undefined> {
-    const feeds = await internalsOf(this.#store.client).feeds?.();
+    const feeds = await getInternals(this.#store.client).feeds?.();
     if (feeds === undefined) return;
     // With `canPoll`, the reader avoids the change feed on TiKV versions where a feed could crash the store.
     const reader = await feeds.startReader(
@@ -155,7 +155,7 @@ export class MessageQueue {
     const [waitMs, ...backoffMs] = message.backoffMs;
     const undelivered = action === "fail" && waitMs === undefined ? message.keysIfUndelivered : [];
     // A poll can commit while the client closes. Its leases must be released, or they would count as failed attempts.
-    const { draining = store.client } = internalsOf(store.client);
+    const { draining = store.client } = getInternals(store.client);
     const client: WriteQueueClient = store.client.isClosed ? draining : store.client;
     const versionstamp = await client.transaction(async (txn) => {
       const messages = this.#viewOf(txn);

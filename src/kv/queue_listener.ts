@@ -6,11 +6,11 @@
 // change feed then lower the watermark; without a feed, periodic rescans do.
 
 import type { Clock } from "../async/time/clock.ts";
-import { type ClientInternals, internalsOf } from "../client/internals.ts";
+import { type ClientInternals, getInternals } from "../client/internals.ts";
 import { physicalMsOf } from "../types.ts";
-import { Pause } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/pause.ts";
 import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
-import { retrying, type Task } from "../client/retrying.ts";
+import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";
 import { runFeed } from "./changes.ts";
 import type { KvStore } from "./store.ts";
 
@@ -22,7 +22,7 @@ export class QueueListener {
   readonly #signal: AbortSignal;
   readonly #clock: Clock;
   readonly #warn: ClientInternals["warn"];
-  readonly #pause: Pause;
+  readonly #pause: Sleeper;
   readonly #deliveries = new Set<Promise<void>>();
   readonly #pendingUpdates = new Set<Promise<void>>();
   readonly #rescans = RESCANS.map((rescan) => ({ ...rescan, lastAt: -Infinity }));
@@ -36,13 +36,13 @@ export class QueueListener {
   #lastMessageAt: number;
 
   constructor(store: KvStore, handler: (payload: Uint8Array) => Promise<void>, signal: AbortSignal) {
-    const { warn, environment: { clock } } = internalsOf(store.client);
+    const { warn, environment: { clock } } = getInternals(store.client);
     this.#store = store;
     this.#handler = handler;
     this.#signal = AbortSignal.any([signal, this.#abortController.signal]);
     this.#clock = clock;
     this.#warn = warn;
-    this.#pause = new Pause(clock);
+    this.#pause = new Sleeper(clock);
     this.#lastMessageAt = clock.now();
   }
 
@@ -55,7 +55,7 @@ export class QueueListener {
       while (!this.#signal.aborted) await this.#pollAndDispatch();
     } finally {
       this.#abortController.abort();
-      const grace = new Pause(this.#clock);
+      const grace = new Sleeper(this.#clock);
       void Promise.all(this.#deliveries).then(() => grace.wake());
       await grace.wait(GRACE_MS);
       await Promise.all([feed, ...this.#pendingUpdates]);
@@ -123,7 +123,10 @@ export class QueueListener {
     // Reset the watermark; a local write during the poll lowers it again.
     this.#lowWatermarkMs = Infinity;
     const range = { fromMs, lookaheadMs, limit: MAX_CONCURRENT_DELIVERIES - this.#deliveries.size };
-    const poll = await retrying(this.#task("Polling a KV queue"), () => this.#store.queue.poll(range));
+    const poll = await retryWithBackoff(
+      this.#task("Polling a KV queue"),
+      () => this.#store.queue.poll(range),
+    );
     if (poll !== undefined) {
       this.#lowWatermarkMs = Math.min(this.#lowWatermarkMs, poll.firstDueMs, poll.nowMs - OVERLAP_MS);
     }
@@ -138,7 +141,7 @@ export class QueueListener {
       );
       return await this.#updateLease(lease, "fail");
     }
-    const finished = new Pause(this.#clock);
+    const finished = new Sleeper(this.#clock);
     const renewalTask = this.#renew(lease, finished);
     let action: LeaseAction = "ack";
     try {
@@ -152,7 +155,7 @@ export class QueueListener {
     await this.#updateLease(lease, action);
   }
 
-  async #renew(lease: Lease, finished: Pause): Promise<void> {
+  async #renew(lease: Lease, finished: Sleeper): Promise<void> {
     while (!await finished.wait(LEASE_MS / 3, this.#signal) && !this.#signal.aborted) {
       await this.#updateLease(lease, "renew");
     }
@@ -161,14 +164,14 @@ export class QueueListener {
   async #updateLease(lease: Lease, action: LeaseAction): Promise<void> {
     const name = `Updating a KV queue message (${action})`;
     const update = (): Promise<void> => this.#store.queue.update(lease, action);
-    const pendingUpdate = (this.#signal.aborted ? update() : retrying(this.#task(name), update))
+    const pendingUpdate = (this.#signal.aborted ? update() : retryWithBackoff(this.#task(name), update))
       .catch((error) => this.#warn(`${name} failed; the message may be delivered again`, error));
     this.#pendingUpdates.add(pendingUpdate);
     await pendingUpdate;
     this.#pendingUpdates.delete(pendingUpdate);
   }
 
-  #task(name: string): Task {
+  #task(name: string): RetryTask {
     return { client: this.#store.client, name, signal: this.#signal };
   }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { nativeClasses } from "./native.ts";
 
 /**
@@ -14,7 +14,7 @@ export class KvU64 {
   /** Throws unless the value is a bigint in that range. */
   constructor(value: bigint) {
     if (typeof value !== "bigint") {
-      throw new TypeError(`KvU64 value must be a bigint: received ${nameOf(value)}`);
+      throw new TypeError(`KvU64 value must be a bigint: received ${describeType(value)}`);
     }
     if (BigInt.asUintN(64, value) !== value) {
       throw new RangeError(`KvU64 value must be between 0 and 2^64 - 1: received ${value}`);

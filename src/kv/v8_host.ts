@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Serializes web platform objects (V8 host objects). Deno stores each as a plain record with a `type`.
 
-import { runtimeModule } from "../async/runtime.ts";
+import { loadBuiltin } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 
 /** The stored form of a platform object. */
@@ -45,7 +45,7 @@ export function toHostRecord(value: object, reserve: (blob: Blob) => ArrayBuffer
   }
   if (Object.prototype.toString.call(value) !== "[object CryptoKey]") return undefined;
   const { type, extractable, usages, algorithm } = value as CryptoKey;
-  const keys = runtimeModule<NodeCrypto>("node:crypto")?.KeyObject;
+  const keys = loadBuiltin<NodeCrypto>("node:crypto")?.KeyObject;
   if (type !== "secret" || !extractable || keys === undefined) {
     throw new TypeError(
       "Only an extractable secret CryptoKey can be stored: store the result of crypto.subtle.exportKey() instead",
@@ -67,7 +67,7 @@ export function fromHostRecord(record: HostRecord): object {
     return new File([data], file.name, { type, lastModified: file.lastModified });
   }
   if (record.type === "CryptoKey" && record.keyType === "secret") {
-    const key = runtimeModule<NodeCrypto>("node:crypto")?.createSecretKey?.(record.keyData.data)
+    const key = loadBuiltin<NodeCrypto>("node:crypto")?.createSecretKey?.(record.keyData.data)
       .toCryptoKey?.(record.algorithm, record.extractable, record.usages);
     if (key !== undefined) return key;
   }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { ProtoWriter } from "../bytes/writer.ts";
 import { checkValueSize } from "./limits.ts";
 import { isOpaque, toHostRecord } from "./v8_host.ts";
@@ -249,7 +249,7 @@ function isInstanceOf<T>(value: unknown, { prototype }: { readonly prototype: T 
 }
 
 function throwUnserializable(value: unknown): never {
-  throw new TypeError(`Value is not serializable: it contains ${nameOf(value)}`);
+  throw new TypeError(`Value is not serializable: it contains ${describeType(value)}`);
 }
 
 const HEADER = Uint8Array.of(TAG.version, V8_VERSION);

@@ -4,15 +4,15 @@
 import { systemClock } from "../async/time/clock.ts";
 import { concatBytes, joinBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
-import { type KeyInput, nameOf, toBytes, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
+import { describeType, type KeyInput, toBytes, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { type ErrorKind, TikvError } from "../errors.ts";
 import { watchStates } from "../kv/changes.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { checkWatch } from "../kv/limits.ts";
 import { KvStore } from "../kv/store.ts";
-import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
+import { checkMethods, checkNames, optionNames } from "../config/checks.ts";
 import {
   readAtomicWrite,
   readSnapshotRead,
@@ -54,7 +54,7 @@ export function createKvHandler(
     } catch (error) {
       if (error instanceof HttpError) return error.response();
       if (error instanceof TypeError || error instanceof RangeError) return textResponse(400, error.message);
-      internalsOf(client).warn("A KV Connect request failed", error);
+      getInternals(client).warn("A KV Connect request failed", error);
       if (!TikvError.is(error)) throw error;
       // Clients retry a 503, so an undetermined write must get a 400.
       return textResponse(NOT_RETRYABLE.has(error.kind) ? 400 : 503, error.message);
@@ -257,7 +257,7 @@ function parseTokens(accessToken: unknown): readonly Uint8Array[] {
   if (tokens.length === 0) throw new RangeError('At least one "accessToken" is required');
   return tokens.map((token) => {
     if (typeof token !== "string") {
-      throw new TypeError(`"accessToken" must be a string: received ${nameOf(token)}`);
+      throw new TypeError(`"accessToken" must be a string: received ${describeType(token)}`);
     }
     if (isAccessToken(token)) return utf8Encode(token);
     throw new RangeError(`Invalid "accessToken": expected ${TOKEN_FORMAT}`);
@@ -298,4 +298,4 @@ const NOT_RETRYABLE: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "cluster-mismatch",
   "mixed-mode",
 ]);
-const HANDLER_NAMES: ReadonlySet<string> = namesOf<KvHandlerOptions>({ accessToken: true, prefix: true });
+const HANDLER_NAMES: ReadonlySet<string> = optionNames<KvHandlerOptions>({ accessToken: true, prefix: true });

@@ -3,7 +3,7 @@
 import { systemClock } from "../async/time/clock.ts";
 import { throttleMessages } from "../async/time/throttle_messages.ts";
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { KvStore } from "../kv/store.ts";
 import * as schema from "../config/schema.ts";
@@ -63,7 +63,7 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
   const handler = createKvHandler(client, handlerOptions);
   const guard = createKvGuard(handlerOptions.accessToken);
   // Unauthenticated clients can trigger this warning, so it is rate-limited.
-  const warn = throttleMessages({ clock: systemClock, intervalMs: 60_000 }, internalsOf(client).warn);
+  const warn = throttleMessages({ clock: systemClock, intervalMs: 60_000 }, getInternals(client).warn);
   const listener = await listenWeb(handler, {
     host,
     port,

@@ -2,10 +2,10 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { type KeyRange, mergeRanges, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import { LazyIterator } from "../changes/lazy_iterator.ts";
 import type { Client } from "../client/client.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import * as schema from "../config/schema.ts";
 import { TikvError } from "../errors.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
@@ -45,14 +45,14 @@ export function live<T>(
   options: LiveOptions = {},
 ): AsyncIterable<LiveResult<T>> {
   const { key, minIntervalMs, signal } = OPTIONS_SCHEMA.read("the options of the live query", options);
-  const { feeds, assertInScope = () => {} } = internalsOf(client ?? {});
+  const { feeds, assertInScope = () => {} } = getInternals(client ?? {});
   if (feeds === undefined) {
-    throw new TypeError(`Cannot run a live query on ${nameOf(client)}: expected a client of connect()`);
+    throw new TypeError(`Cannot run a live query on ${describeType(client)}: expected a client of connect()`);
   }
   const ranges = mergeRanges([range].flat().map(toRange));
   if (ranges.length === 0) throw new RangeError("Cannot run a live query: its range is empty");
   if (typeof callback !== "function") {
-    throw new TypeError(`Cannot use ${nameOf(callback)} as a live query: expected a function`);
+    throw new TypeError(`Cannot use ${describeType(callback)} as a live query: expected a function`);
   }
   const id = key ?? Symbol();
   const getOrCreateQuery = (): SharedQuery<T> => {

@@ -5,12 +5,12 @@
 import type { Clock } from "../async/time/clock.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { contains, covers, type KeyRange } from "../bytes/key_range.ts";
-import { shortKey } from "../bytes/redact.ts";
+import { redactKey } from "../bytes/redact.ts";
 import type { Client } from "../client/client.ts";
 import { ROOT_CODING } from "../codec/coding.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import type { ScanRequest } from "../plan/scan_options.ts";
-import type { ByteSource, ReadNames, ReadValue, ScanPass } from "../plan/typed_reader.ts";
+import type { ByteSource, PageOpener, ReadNames, ReadValue } from "../plan/typed_reader.ts";
 import type { Reads } from "../txn/serializable/read_set.ts";
 import { validate } from "../txn/serializable/validation.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
@@ -125,10 +125,10 @@ class GuardedSource implements ByteSource {
     return this.#inner.batchGet(keys, (key) => this.#checkKey(encode(key)), options).catch(this.#fail);
   }
 
-  scan(request: ScanRequest): ScanPass {
+  scan(request: ScanRequest): PageOpener {
     this.#checkRange(request.range);
     const [innerScan, fail] = [this.#inner.scan(request), this.#fail];
-    return async function* (limit, timing): ReturnType<ScanPass> {
+    return async function* (limit, timing): ReturnType<PageOpener> {
       try {
         yield* innerScan(limit, timing);
       } catch (error) {
@@ -144,13 +144,13 @@ class GuardedSource implements ByteSource {
 
   #checkKey(key: Uint8Array): Uint8Array {
     if (this.#ranges.some((range) => contains(range, key))) return key;
-    return this.#reject(`key ${shortKey(key, this.#revealKeys)}`);
+    return this.#reject(`key ${redactKey(key, this.#revealKeys)}`);
   }
 
   #checkRange(inner: KeyRange): void {
     if (this.#ranges.some((range) => covers(range, inner))) return;
     this.#reject(
-      `from ${shortKey(inner.start, this.#revealKeys)} to ${shortKey(inner.end, this.#revealKeys)}`,
+      `from ${redactKey(inner.start, this.#revealKeys)} to ${redactKey(inner.end, this.#revealKeys)}`,
     );
   }
 

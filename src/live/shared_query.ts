@@ -5,14 +5,14 @@
 
 import { onAborted } from "../async/sync/abort.ts";
 import type { Clock } from "../async/time/clock.ts";
-import { Pause } from "../async/time/pause.ts";
-import { withJson } from "../bytes/json_form.ts";
+import { Sleeper } from "../async/time/pause.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { ItemSource } from "../changes/lazy_iterator.ts";
 import type { FeedOpener } from "../changes/reader.ts";
 import type { RowChange } from "../changes/row_matcher.ts";
-import { internalsOf } from "../client/internals.ts";
-import { retrying, type Task } from "../client/retrying.ts";
+import { getInternals } from "../client/internals.ts";
+import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";
 import { TikvError } from "../errors.ts";
 import type { Timestamp } from "../types.ts";
 import { type Query, ReadSetIndex, revalidate, runQuery } from "./query_run.ts";
@@ -37,8 +37,8 @@ export class SharedQuery<T> {
   readonly #options: SharedQueryOptions<T>;
   readonly #clock: Clock;
   readonly #abortController = new AbortController();
-  readonly #subscribers = new Set<Pause>();
-  readonly #refreshSignal: Pause;
+  readonly #subscribers = new Set<Sleeper>();
+  readonly #refreshSignal: Sleeper;
   /** Settles when the feed is closed. */
   readonly #feedTask: Promise<void>;
   #result: LiveResult<T> | undefined;
@@ -53,10 +53,13 @@ export class SharedQuery<T> {
 
   constructor(options: SharedQueryOptions<T>) {
     this.#options = options;
-    this.#clock = internalsOf(options.client).environment.clock;
-    this.#refreshSignal = new Pause(this.#clock);
+    this.#clock = getInternals(options.client).environment.clock;
+    this.#refreshSignal = new Sleeper(this.#clock);
     const fail = (error: unknown): void => this.#end(error);
-    this.#feedTask = retrying(this.#task("The change feed of a live query"), () => this.#consumeFeed()).catch(
+    this.#feedTask = retryWithBackoff(
+      this.#task("The change feed of a live query"),
+      () => this.#consumeFeed(),
+    ).catch(
       fail,
     );
     this.#refreshLoop().catch(fail);
@@ -67,7 +70,7 @@ export class SharedQuery<T> {
   }
 
   subscribe(signal: AbortSignal | undefined): ItemSource<LiveResult<T>> {
-    const notifier = new Pause(this.#clock);
+    const notifier = new Sleeper(this.#clock);
     this.#subscribers.add(notifier);
     let lastDelivered: LiveResult<T> | undefined;
     const close = async (): Promise<void> => {
@@ -91,7 +94,7 @@ export class SharedQuery<T> {
     return { next, close };
   }
 
-  #task(name: string): Task {
+  #task(name: string): RetryTask {
     return { client: this.#options.client, name, signal: this.#abortController.signal };
   }
 
@@ -140,16 +143,16 @@ export class SharedQuery<T> {
     ) {
       const nextRunAt = this.#clock.now() + this.#options.minIntervalMs;
       if (this.#needsValidation) await this.#validate(task);
-      if (this.#readSetIndex === undefined) await retrying(task, () => this.#run());
-      await new Pause(this.#clock).wait(Math.max(0, nextRunAt - this.#clock.now()), signal);
+      if (this.#readSetIndex === undefined) await retryWithBackoff(task, () => this.#run());
+      await new Sleeper(this.#clock).wait(Math.max(0, nextRunAt - this.#clock.now()), signal);
     }
   }
 
-  async #validate(task: Task): Promise<void> {
+  async #validate(task: RetryTask): Promise<void> {
     const [reads, maxCommitTs] = [this.#readSetIndex?.reads, this.#maxCommitTs];
     if (reads === undefined) return;
     this.#needsValidation = false;
-    const ts = await retrying(
+    const ts = await retryWithBackoff(
       task,
       () => revalidate(reads, { client: this.#options.client, signal: task.signal }),
     );
@@ -164,7 +167,7 @@ export class SharedQuery<T> {
     const { value, ts, reads } = await runQuery(this.#options, this.#abortController.signal);
     this.#bufferedChanges = undefined;
     this.#readSetIndex = new ReadSetIndex(reads, ts);
-    this.#result = withJson({ value, ts });
+    this.#result = attachToJson({ value, ts });
     for (const subscriber of this.#subscribers) subscriber.wake();
     for (const row of rows) this.#onRow(row);
     // With async commit or 1PC, a commitTs can be ahead of PD's TSO, so this snapshot may miss a commit that

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { concatBytes, EMPTY } from "../bytes/concat.ts";
-import { type KeyInput, nameOf, toBytes } from "../bytes/utf8.ts";
+import { describeType, type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { LazyIterator } from "../changes/lazy_iterator.ts";
-import { internalsOf } from "../client/internals.ts";
+import { getInternals } from "../client/internals.ts";
 import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { checkMethods } from "../config/checks.ts";
@@ -32,7 +32,7 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
   const writers = new LogWriters(layout);
   const resolveLog = (client: LogClient, within: Uint8Array): StoredLog<V> => {
     if (typeof client?.snapshot !== "function") {
-      throw new TypeError(`Cannot use ${nameOf(client)} to read or trim a log: expected a client`);
+      throw new TypeError(`Cannot use ${describeType(client)} to read or trim a log: expected a client`);
     }
     return { client, layout, prefix: concatBytes(within, layout.coding.prefix) };
   };
@@ -45,7 +45,7 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
     follow(client, options = {}): ReturnType<Log<V>["follow"]> {
       const { within, after, pollMs, signal } = FOLLOW_SCHEMA.ofCall(options);
       const log = resolveLog(client, within);
-      const guard = { assertInScope: () => internalsOf(client).assertInScope?.() };
+      const guard = { assertInScope: () => getInternals(client).assertInScope?.() };
       return {
         [Symbol.asyncIterator]: () =>
           new LazyIterator(

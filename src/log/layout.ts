@@ -2,7 +2,7 @@
 // The stored format; see `mod.ts`.
 
 import { concatBytes } from "../bytes/concat.ts";
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ByteKeys, Coding, ValueIn, ValueOut } from "../codec/coding.ts";
 import * as schema from "../config/schema.ts";
@@ -28,7 +28,9 @@ export const LAST_POSITION: string = "f".repeat(24);
 export const POSITION_OPTION: schema.Field<string | Timestamp, string> = schema.custom((name, value) => {
   if (typeof value === "bigint") return lastPositionAt(schema.timestamp.check(name, value));
   if (typeof value === "string" && /^[0-9a-f]{24}$/.test(value)) return value;
-  throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a log position or a timestamp`);
+  throw new TypeError(
+    `Cannot use ${describeType(value)} as "${name}": expected a log position or a timestamp`,
+  );
 });
 
 /** The last position that a snapshot at `ts` may read. */

@@ -2,14 +2,14 @@
 // An entry's key starts with the maximum commit timestamp of its transaction (see `versionstampWrites()`). No
 // entry with a position up to a snapshot's timestamp can therefore commit after that snapshot.
 
-import { Pause } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/pause.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { hex, parseHex } from "../bytes/hex.ts";
-import { withJson } from "../bytes/json_form.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import type { ItemSource } from "../changes/lazy_iterator.ts";
-import { internalsOf } from "../client/internals.ts";
-import { retrying } from "../client/retrying.ts";
+import { getInternals } from "../client/internals.ts";
+import { retryWithBackoff } from "../client/retrying.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ValueOut } from "../codec/coding.ts";
 import { SnapshotTooOldError } from "../errors.ts";
@@ -55,7 +55,7 @@ export function followLog<V extends Codec<unknown>>(
 ): ItemSource<LogEntry<ValueOut<V>>> {
   const { client } = log;
   const { pollMs, signal } = options;
-  const sleeper = new Pause(internalsOf(client).environment.clock);
+  const sleeper = new Sleeper(getInternals(client).environment.clock);
   let { after } = options;
   let bufferedRows: Entry[] = [];
   let isAtEnd = false;
@@ -66,7 +66,7 @@ export function followLog<V extends Codec<unknown>>(
         const row = bufferedRows.pop();
         if (row !== undefined) return toLogEntry(log, row);
         if (isAtEnd) await sleeper.wait(pollMs, signal);
-        const page = await retrying(
+        const page = await retryWithBackoff(
           { client, name: "Reading a log", signal },
           () => readPage(log, { after, limit: PAGE_ENTRIES, signal }),
         );
@@ -149,7 +149,7 @@ function toLogEntry<V extends Codec<unknown>>(
   { key, value }: Entry,
 ): LogEntry<ValueOut<V>> {
   const position = positionOf(key);
-  return withJson({
+  return attachToJson({
     position,
     ts: timestampAt(position),
     value: decodeEntry(layout, { key: concatBytes(prefix, key), value }),

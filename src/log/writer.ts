@@ -2,7 +2,7 @@
 
 import { concatBytes } from "../bytes/concat.ts";
 import { hex } from "../bytes/hex.ts";
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import { kindOf, TikvError, TxnAbortedError } from "../errors.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
@@ -38,7 +38,7 @@ export class LogWriters<V extends Codec<unknown>> {
   bind(txn: object): LogWriter<V> {
     const internals = (txn as { [GET_INTERNALS]?: () => ViewInternals } | undefined)?.[GET_INTERNALS]?.();
     if (internals === undefined) {
-      throw new TypeError(`Invalid argument of in(), ${nameOf(txn)}: expected a transaction`);
+      throw new TypeError(`Invalid argument of in(), ${describeType(txn)}: expected a transaction`);
     }
     const { core } = internals;
     if (core.pipeline !== undefined) {

@@ -3,7 +3,7 @@
 import { type ClientEvent, METRICS_ONLY, type Observer } from "../observe/events.ts";
 import type { Instrument, InstrumentSpec } from "../observe/measures/instrument.ts";
 import { metricsObserver } from "../observe/measures/measure.ts";
-import { checkNames, entriesOf, namesOf } from "../config/checks.ts";
+import { checkEntries, checkNames, optionNames } from "../config/checks.ts";
 import { type FamilyOptions, formatLabel, HistogramFamily, NumberFamily, SummaryFamily } from "./families.ts";
 
 /** Options for {@linkcode createMetrics}. */
@@ -59,7 +59,7 @@ export function createMetrics(options: MetricsOptions = {}): Metrics {
     );
   }
   const families = new ClientFamilies(prefix);
-  const commonLabels = entriesOf("labels", options.labels ?? {}).map(([name, value]) => {
+  const commonLabels = checkEntries("labels", options.labels ?? {}).map(([name, value]) => {
     if (!NAME_PATTERN.test(name) || name.startsWith("__")) {
       throw new RangeError(`Cannot use ${JSON.stringify(name)} as a label: expected letters, digits and "_"`);
     }
@@ -144,4 +144,4 @@ function createFamily({ kind, bounds = [] }: InstrumentSpec, options: FamilyOpti
 const STORE_LABELS = ["store", "target", "address", "store_ip", "from_store", "to_store", "scope"] as const;
 
 const NAME_PATTERN = /^[a-zA-Z_][a-zA-Z0-9_]*$/;
-const OPTION_NAMES: ReadonlySet<string> = namesOf<MetricsOptions>({ prefix: true, labels: true });
+const OPTION_NAMES: ReadonlySet<string> = optionNames<MetricsOptions>({ prefix: true, labels: true });

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Tracing channels of `node:diagnostics_channel`, for process-wide instrumentation such as APM agents.
 
-import { runtimeModule } from "../async/runtime.ts";
+import { loadBuiltin } from "../async/runtime.ts";
 
 /** The message that subscribers receive. It never contains keys, values or the result. */
 export interface ChannelMessage {
@@ -70,11 +70,11 @@ interface RuntimeChannel {
   tracePromise<T>(work: () => Promise<T>, message: object): Promise<T>;
 }
 
-const RUNTIME = runtimeModule<DiagnosticsChannel>("node:diagnostics_channel");
+const diagnosticsChannel = loadBuiltin<DiagnosticsChannel>("node:diagnostics_channel");
 
 /** The channels are process-wide, not per client. */
 export const TRACING_CHANNELS: TracingChannels = {
-  command: new TracingChannel(RUNTIME?.tracingChannel?.("tikv:command")),
-  transaction: new TracingChannel(RUNTIME?.tracingChannel?.("tikv:transaction")),
-  connect: new TracingChannel(RUNTIME?.tracingChannel?.("tikv:connect")),
+  command: new TracingChannel(diagnosticsChannel?.tracingChannel?.("tikv:command")),
+  transaction: new TracingChannel(diagnosticsChannel?.tracingChannel?.("tikv:transaction")),
+  connect: new TracingChannel(diagnosticsChannel?.tracingChannel?.("tikv:connect")),
 };

@@ -5,7 +5,7 @@ import type { ClientEvent } from "./events.ts";
 
 interface Dial {
   /** Number of connection attempts in progress. */
-  open: number;
+  pending: number;
   startedAt: number;
   endedAt: number;
 }
@@ -25,9 +25,9 @@ export class DialTimes {
     const now = this.#clock.now();
     const dial = this.#dials.get(address);
     if (state === "connecting") {
-      if (dial !== undefined && dial.open > 0) dial.open++;
-      else this.#dials.set(address, { open: 1, startedAt: now, endedAt: Infinity });
-    } else if (dial !== undefined && dial.open > 0 && --dial.open === 0) dial.endedAt = now;
+      if (dial !== undefined && dial.pending > 0) dial.pending++;
+      else this.#dials.set(address, { pending: 1, startedAt: now, endedAt: Infinity });
+    } else if (dial !== undefined && dial.pending > 0 && --dial.pending === 0) dial.endedAt = now;
   }
 
   /** Returns how much of the interval was spent connecting to the address. */

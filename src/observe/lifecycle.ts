@@ -2,7 +2,7 @@
 // The lifecycle of a public call, shared by store calls, scan pages and PD calls: admit it, create its operation, run
 // it in a span, add context to its error, and emit its events.
 
-import { CallTimes } from "../async/operation/call_times.ts";
+import { LatencyBreakdown } from "../async/operation/call_times.ts";
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Operation } from "../async/operation/operation.ts";
@@ -31,12 +31,12 @@ export interface CallEnvironment {
   /** Called for every operation; throws if the client's data mode forbids it. */
   readonly onUse?: (() => void) | undefined;
   /** The timings of the enclosing call. */
-  readonly times?: CallTimes | undefined;
+  readonly times?: LatencyBreakdown | undefined;
   /** Overrides {@linkcode spanFor}. */
   readonly spanFor?: ((name: string) => SpanWrapper | undefined) | undefined;
 }
 
-export interface OperationStart {
+export interface OperationInit {
   /** The operation name, such as `"raw.get"`. */
   readonly name: string;
   readonly options: CallOptions | undefined;
@@ -48,7 +48,7 @@ export type SpanWrapper = <T>(work: () => Promise<T>) => Promise<T>;
 
 export function runOperation<T>(
   client: CallEnvironment,
-  start: OperationStart,
+  start: OperationInit,
   work: (operation: Operation) => Promise<T>,
 ): Promise<T> {
   // Not async, so that `start` does not outlive an `await`: V8 would pretenure the caller's literal.
@@ -65,8 +65,10 @@ async function run<T>(
     const delay = limiter?.enter();
     if (delay !== undefined) await delay;
     const operation = call.begin();
-    const inSpan = call.span();
-    return await (inSpan === undefined ? work(operation) : inSpan(() => runTraced(call, operation, work)));
+    const runInSpan = call.span();
+    return await (runInSpan === undefined
+      ? work(operation)
+      : runInSpan(() => runTraced(call, operation, work)));
   } catch (error) {
     throw withCallerFrames(call.fail(error));
   } finally {
@@ -101,11 +103,11 @@ export class PublicCall {
   readonly #startedAt: number | undefined;
   #operation: Operation | undefined;
   /** Present if the call may emit `slow-call`. */
-  readonly #times: CallTimes | undefined;
+  readonly #times: LatencyBreakdown | undefined;
   #error: ErrorKind | "other" | undefined;
   #isInFlight = false;
 
-  constructor(client: CallEnvironment, { name, options, defaults }: OperationStart) {
+  constructor(client: CallEnvironment, { name, options, defaults }: OperationInit) {
     this.#client = client;
     this.#name = name;
     this.#options = options;
@@ -113,7 +115,7 @@ export class PublicCall {
     const { observe, slowCallMs, environment } = client.settings;
     if (observe === noopObserver || client.isInternal === true) return;
     this.#startedAt = environment.clock.now();
-    if (slowCallMs !== Infinity) this.#times = new CallTimes(client.times);
+    if (slowCallMs !== Infinity) this.#times = new LatencyBreakdown(client.times);
   }
 
   /** Counts the call as in flight. Throws if the client is closing. */
@@ -184,8 +186,8 @@ function enter({ running, isAdmitted }: CallEnvironment, name: string): void {
 /** Creates an admitted call's operation. Throws if the client is closed, the signal aborted or an option invalid. */
 export function begin(
   client: CallEnvironment,
-  { name, options, defaults }: OperationStart,
-  times: CallTimes | undefined = client.times,
+  { name, options, defaults }: OperationInit,
+  times: LatencyBreakdown | undefined = client.times,
 ): Operation {
   const { settings, closing } = client;
   if (closing?.aborted) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
@@ -250,10 +252,10 @@ export async function observeCall<T>(
  * Returns the start options of a long-running call, which has no default timeout. Closing the client aborts
  * the call, even while it waits on something other than an RPC.
  */
-export function startOfLongCall(
+export function longCallOptions(
   { closing }: Pick<CallEnvironment, "closing">,
-  { name, options, defaults }: OperationStart,
-): OperationStart {
+  { name, options, defaults }: OperationInit,
+): OperationInit {
   const { timeoutMs, signal } = options ?? {};
   return {
     name,
@@ -269,15 +271,15 @@ export function spanFor(
 ): SpanWrapper | undefined {
   const { tracer, keyspace } = settings;
   const channel = name === "transaction" ? TRACING_CHANNELS.transaction : TRACING_CHANNELS.command;
-  if (!channel.isActive) return tracer === undefined ? undefined : spanOf(tracer, name, keyspace);
+  if (!channel.isActive) return tracer === undefined ? undefined : createSpanWrapper(tracer, name, keyspace);
   const message = { operation: name, keyspace };
   if (tracer === undefined) return (work) => channel.run(message, work);
-  const inSpan = spanOf(tracer, name, keyspace);
-  return (work) => channel.run(message, () => inSpan(work));
+  const runInSpan = createSpanWrapper(tracer, name, keyspace);
+  return (work) => channel.run(message, () => runInSpan(work));
 }
 
 /** Returns a wrapper that runs work in the root span of a call. */
-export function spanOf(tracer: Tracing, name: string, keyspace: string | undefined): SpanWrapper {
+export function createSpanWrapper(tracer: Tracing, name: string, keyspace: string | undefined): SpanWrapper {
   // OpenTelemetry's database conventions. Keys and values never appear.
   const attributes: Record<string, string> = { "db.system.name": "tikv", "db.operation.name": name };
   if (keyspace !== undefined) attributes["db.namespace"] = keyspace;
@@ -286,7 +288,7 @@ export function spanOf(tracer: Tracing, name: string, keyspace: string | undefin
 }
 
 /** Merges nested defaults: the inner timeout takes precedence, and either signal aborts the call. */
-export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOptions): CallOptions {
+export function mergeCallOptions(outer: CallOptions, { timeoutMs, signal }: CallOptions): CallOptions {
   checkSignal(signal);
   return {
     timeoutMs: timeoutMs === undefined ? outer.timeoutMs : checkTimeout("timeoutMs", timeoutMs),

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { jsonFieldsOf } from "../bytes/json_form.ts";
+import { toJsonObject } from "../bytes/json_form.ts";
 import type { ClientEvent, Observer } from "./events.ts";
 
 /**
@@ -67,17 +67,17 @@ const LOG_LEVELS = {
 } satisfies Record<ClientEvent["type"], Level | undefined>;
 
 export function loggingObserver(logger: LoggerLike): Observer {
-  const formatArgs = formatterFor(logger as LoggerLike & Record<string, unknown>);
+  const formatArgs = selectFormatter(logger as LoggerLike & Record<string, unknown>);
   return (event) => {
     const level: Level | undefined = LOG_LEVELS[event.type];
     if (level === undefined) return;
-    const message = `tikv: ${messageOf(event)}`;
+    const message = `tikv: ${formatMessage(event)}`;
     // pino and bunyan take the details first, despite the declared type.
     return logger[level](...formatArgs(message, event) as [string]);
   };
 }
 
-function messageOf(event: ClientEvent): string {
+function formatMessage(event: ClientEvent): string {
   switch (event.type) {
     case "warning":
       return event.message;
@@ -129,29 +129,29 @@ const STORE_STATES = {
 
 type LogFormatter = (message: string, event: ClientEvent) => readonly unknown[];
 
-function formatterFor(
+function selectFormatter(
   { child, bindings, fields, handlers, setup, getChild }: Record<string, unknown>,
 ): LogFormatter {
   if (typeof getChild === "function") {
     // LogTape messages are templates: escape the braces, and print all details with `{*}`.
-    return (message, event) => [`${message.replace(/[{}]/g, "$&$&")} {*}`, detailsOf(event)];
+    return (message, event) => [`${message.replace(/[{}]/g, "$&$&")} {*}`, toLogFields(event)];
   }
   // An `@std/log` logger, or the module itself.
   if (Array.isArray(handlers) || typeof setup === "function") {
-    return (message, event) => [`${message} ${JSON.stringify(detailsOf(event))}`, event];
+    return (message, event) => [`${message} ${JSON.stringify(toLogFields(event))}`, event];
   }
   // Pass a copy without `toJSON()`, which Bun's console would print.
   if (typeof child !== "function") return (message, event) => [message, { ...event }];
   return typeof bindings === "function" || typeof fields === "object"
-    ? (message, event) => [detailsOf(event), message]
-    : (message, event) => [message, detailsOf(event)];
+    ? (message, event) => [toLogFields(event), message]
+    : (message, event) => [message, toLogFields(event)];
 }
 
 /**
  * Returns the event as plain data. Omits `message`, which loggers would print twice or use in place of the
  * log message.
  */
-function detailsOf(event: ClientEvent): Record<string, unknown> {
-  const { message: _, ...details } = jsonFieldsOf(event);
+function toLogFields(event: ClientEvent): Record<string, unknown> {
+  const { message: _, ...details } = toJsonObject(event);
   return details;
 }

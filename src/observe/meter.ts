@@ -61,7 +61,7 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
   });
   const commonAttributes: Record<string, SpanValue> = { "db.system.name": "tikv" };
   if (namespace !== undefined) commonAttributes["db.namespace"] = namespace;
-  const recordSharedMetrics = metricsObserver((spec) => instrumentOf(meter, spec, commonAttributes));
+  const recordSharedMetrics = metricsObserver((spec) => createInstrument(meter, spec, commonAttributes));
   return (event) => {
     recordSharedMetrics(event);
     switch (event.type) {
@@ -103,13 +103,13 @@ export function meteringObserver(meter: MeterLike, namespace: string | undefined
 }
 
 /** Creates an OpenTelemetry instrument; a no-op for a metric without an OpenTelemetry name. */
-function instrumentOf(
+function createInstrument(
   meter: MeterLike,
   { kind, otel, help: description, unit, labels, bounds }: InstrumentSpec,
   commonAttributes: Record<string, SpanValue>,
 ): Instrument {
   if (otel === undefined) return () => {};
-  const attributesOf = (values: readonly string[]): Record<string, SpanValue> => {
+  const toAttributes = (values: readonly string[]): Record<string, SpanValue> => {
     const attributes = { ...commonAttributes };
     values.forEach((value, index) => {
       const label = labels[index] ?? "";
@@ -121,15 +121,15 @@ function instrumentOf(
   if (unit !== undefined) options.unit = unit;
   if (kind === "counter") {
     const counter = meter.createCounter(otel, options);
-    return (value, ...values) => counter.add(value, attributesOf(values));
+    return (value, ...values) => counter.add(value, toAttributes(values));
   }
   if (kind === "gauge") {
     const gauge = meter.createGauge?.(otel, options);
-    return (value, ...values) => gauge?.record(value, attributesOf(values));
+    return (value, ...values) => gauge?.record(value, toAttributes(values));
   }
   if (bounds !== undefined) options.advice = { explicitBucketBoundaries: [...bounds] };
   const histogram = meter.createHistogram(otel, options);
-  return (value, ...values) => histogram.record(value, attributesOf(values));
+  return (value, ...values) => histogram.record(value, toAttributes(values));
 }
 
 /** Labels that map to semantic convention attributes. */

@@ -2,7 +2,7 @@
 // Fans events out to the user's observer, logger and meter. Their errors are reported, but never fail a call.
 
 import { isPromise } from "../async/runtime.ts";
-import { withJson } from "../bytes/json_form.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import type { DialTimes } from "./dial_times.ts";
 import { type ClientEvent, METRICS_ONLY, noopObserver, type Observer } from "./events.ts";
 import { type LoggerLike, loggingObserver } from "./logger.ts";
@@ -22,7 +22,7 @@ interface ObserverEntry {
  * Combines the sinks into one observer that never throws. A sink's error becomes a warning to the other sinks
  * (or to itself, if it is the only one), once per event type.
  */
-export function observerOf(
+export function createObserver(
   { observe, logger, meter, dials }: EventSinks & {
     readonly dials?: DialTimes | undefined;
   },
@@ -39,7 +39,7 @@ export function observerOf(
     const message = `Ignored an error from "${listener.name}" on an event of type "${event.type}"`;
     if (reportedErrors.has(message)) return;
     reportedErrors.add(message);
-    const warning: ClientEvent = withJson({ type: "warning", message, cause });
+    const warning: ClientEvent = attachToJson({ type: "warning", message, cause });
     const otherListeners = listeners.filter((other) => other !== listener);
     for (const other of otherListeners.length > 0 ? otherListeners : listeners) {
       // If reporting the warning fails too, use the console as a last resort. This is the library's only
@@ -50,7 +50,7 @@ export function observerOf(
   };
   return (event) => {
     // Skip `toJSON()` where it is not needed: `call` events have no bigints, and `rpc` events are not logged.
-    if (event.type === "rpc" ? needsToJson : event.type !== "call") withJson(event);
+    if (event.type === "rpc" ? needsToJson : event.type !== "call") attachToJson(event);
     dials?.record(event);
     for (const listener of listeners) emitTo(listener, event, onError);
   };

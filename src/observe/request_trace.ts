@@ -3,8 +3,8 @@
 
 import { copyBytes } from "../bytes/concat.ts";
 import { parseHex } from "../bytes/hex.ts";
-import { asBytes, nameOf } from "../bytes/utf8.ts";
-import { checkNames, checkOneOf, namesOf } from "../config/checks.ts";
+import { asBytes, describeType } from "../bytes/utf8.ts";
+import { checkNames, checkOneOf, optionNames } from "../config/checks.ts";
 import type { Observer } from "./events.ts";
 
 /** A category of store-side trace logging. */
@@ -37,7 +37,7 @@ export interface RequestTraceFields {
 export type RequestTracer = (activeTraceId: string | undefined) => RequestTraceFields | undefined;
 
 /** Converts the `requestTrace` option. If it is a function, it is called for each request. */
-export function requestTracerOf(
+export function createRequestTracer(
   option: RequestTrace | (() => RequestTrace | undefined) | undefined,
   observe: Observer,
 ): RequestTracer {
@@ -68,12 +68,12 @@ function withActiveTraceId(
 
 function parseTrace(trace: RequestTrace): RequestTraceFields {
   if (typeof trace !== "object" || trace === null) {
-    throw new TypeError(`Cannot use ${nameOf(trace)} as "requestTrace": expected an object`);
+    throw new TypeError(`Cannot use ${describeType(trace)} as "requestTrace": expected an object`);
   }
-  checkNames('"requestTrace"', trace, NAMES);
+  checkNames('"requestTrace"', trace, OPTION_NAMES);
   const { id, log = ["requests"] } = trace;
   if (!Array.isArray(log)) {
-    throw new TypeError(`Cannot use ${nameOf(log)} as "requestTrace.log": expected an array`);
+    throw new TypeError(`Cannot use ${describeType(log)} as "requestTrace.log": expected an array`);
   }
   const bits = log.map((category) => checkOneOf("requestTrace.log", category, LOG_BITS));
   return { traceId: parseTraceId(id), traceControlFlags: bits.reduce((flags, bit) => flags | bit, 0n) };
@@ -84,7 +84,9 @@ function parseTraceId(id: unknown): Uint8Array | undefined {
   if (typeof id === "string") return parseHex(id);
   const bytes = asBytes(id);
   if (bytes !== undefined) return copyBytes(bytes);
-  throw new TypeError(`Cannot use ${nameOf(id)} as "requestTrace.id": expected bytes or hexadecimal digits`);
+  throw new TypeError(
+    `Cannot use ${describeType(id)} as "requestTrace.id": expected bytes or hexadecimal digits`,
+  );
 }
 
 /** The bits of `trace_control_flags`, as `trace/flags.go` of client-go names them. */
@@ -92,5 +94,5 @@ const LOG_BITS = { immediately: 1n, requests: 2n, writes: 4n, reads: 8n } as con
   RequestLog,
   bigint
 >;
-const NAMES: ReadonlySet<string> = namesOf<RequestTrace>({ id: true, log: true });
+const OPTION_NAMES: ReadonlySet<string> = optionNames<RequestTrace>({ id: true, log: true });
 const DEFAULT_FIELDS = parseTrace({});

@@ -183,7 +183,7 @@ class RunningSpan implements ActiveSpan {
     this.#tracer = tracer;
   }
 
-  get isRecorded(): boolean {
+  get isSampled(): boolean {
     const span = this.#span;
     return span !== undefined && this.#tracer.guarded(() => span.isRecording?.()) !== false;
   }
@@ -196,13 +196,13 @@ class RunningSpan implements ActiveSpan {
       : undefined;
   }
 
-  describe(attributes: SpanAttributes): void {
+  setAttributes(attributes: SpanAttributes): void {
     this.#tracer.guarded(() => {
       for (const [name, value] of Object.entries(attributes)) this.#span?.setAttribute(name, value);
     });
   }
 
-  mark(name: string): void {
+  addEvent(name: string): void {
     this.#tracer.guarded(() => this.#span?.addEvent?.(name, {}, this.#tracer.wallTimeAt()));
   }
 
@@ -212,7 +212,7 @@ class RunningSpan implements ActiveSpan {
 }
 
 /** Returns OpenTelemetry's `server.*` attributes for an address. */
-export function attributesOfServer(address: string): SpanAttributes {
+export function serverAttributes(address: string): SpanAttributes {
   const [, host = address, port] = /^(.*):(\d+)$/.exec(address) ?? [];
   return port === undefined
     ? { "server.address": host }

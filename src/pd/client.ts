@@ -6,8 +6,8 @@ import type { Operation } from "../async/operation/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { intersect, type KeyRange, mergeRanges, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
-import { type KeyInput, nameOf } from "../bytes/utf8.ts";
+import { deepCopy, toBytesCopy } from "../bytes/ownership.ts";
+import { describeType, type KeyInput } from "../bytes/utf8.ts";
 import { type ApiKeyCodec, v1Codec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import { checkOneOf } from "../config/checks.ts";
@@ -326,7 +326,7 @@ export class Pd {
   region(key: KeyInput, options: PdRegionOptions = {}): Promise<PdRegion | undefined> {
     return this.#run("pd.region", options, (call, { withBuckets }) => {
       const members = options.members === undefined ? undefined : this.#parseMemberAddresses(options.members);
-      return this.#meta.regionByKey(toOwnBytes(key), { ...call, members, needBuckets: withBuckets });
+      return this.#meta.regionByKey(toBytesCopy(key), { ...call, members, needBuckets: withBuckets });
     }, REGION_OPTIONS);
   }
 
@@ -335,7 +335,7 @@ export class Pd {
     return this.#run(
       "pd.previousRegion",
       options,
-      (call) => this.#meta.previousRegion(toOwnBytes(key), call),
+      (call) => this.#meta.previousRegion(toBytesCopy(key), call),
     );
   }
 
@@ -412,7 +412,7 @@ export class Pd {
    */
   splitRegions(keys: readonly KeyInput[], options: PdSplitOptions = {}): Promise<PdSplit> {
     return this.#run("pd.split", options, async (call, { scatter, group }) => {
-      const bytes = keys.map((key) => toOwnBytes(key));
+      const bytes = keys.map((key) => toBytesCopy(key));
       if (bytes.length === 0) return { finishedPercentage: 100, regionIds: [] };
       const { checkMode, splitOnStores } = this.#hooks;
       await checkMode?.(call);
@@ -525,7 +525,7 @@ export class Pd {
       checkOneOf("method", method, HTTP_METHODS);
       if (typeof path !== "string" || !PATH_PATTERN.test(path)) {
         throw new TypeError(
-          `Cannot use ${nameOf(path)} as a path: expected an encoded one that begins with "/"`,
+          `Cannot use ${describeType(path)} as a path: expected an encoded one that begins with "/"`,
         );
       }
       return this.#http.send(method, path, call, options.body);
@@ -601,7 +601,7 @@ export class Pd {
             ? this.#meta.scanRegions(firstRange, scan.limit, call)
             : this.#meta.listRegions(batch, scan, call),
       );
-      const last = copyTree(regions.at(-1));
+      const last = deepCopy(regions.at(-1));
       yield* regions;
       if (last === undefined) {
         stack.length -= batch.length;
@@ -634,7 +634,7 @@ export class Pd {
 
 function checkUint64<T extends bigint>(name: string, value: T): T {
   if (typeof value !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a bigint`);
+    throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected a bigint`);
   }
   if (value < 0n || value > 0xffff_ffff_ffff_ffffn) {
     throw new RangeError(`Cannot use ${value} as "${name}": expected an unsigned 64-bit number`);

@@ -7,7 +7,7 @@ import { type ErrorKind, TikvError } from "../errors.ts";
 import { parseBigJson } from "../bytes/big_json.ts";
 import { GRPC, RpcError } from "../rpc/grpc_status.ts";
 import type { HttpResponse } from "../rpc/transport.ts";
-import { nextWaitMs } from "../async/operation/backoff.ts";
+import { nextBackoffMs } from "../async/operation/backoff.ts";
 import type { Operation } from "../async/operation/operation.ts";
 
 /**
@@ -354,7 +354,7 @@ export function isUnimplemented(error: unknown): boolean {
  */
 export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<void> {
   const { random } = operation.environment;
-  const maxMs = nextWaitMs(PD_RETRY_BACKOFF, { attempts: 0, lastMs: 0, random });
+  const maxMs = nextBackoffMs(PD_RETRY_BACKOFF, { attempts: 0, lastMs: 0, random });
   return operation.backoffs.wait("pdRPC", cause, { maxMs });
 }
 

@@ -2,7 +2,7 @@
 
 import {
   type CheckedClientOptions,
-  CLIENT,
+  CLIENT_SCHEMA,
   type ClientOptions,
   type CurrentOptions,
   RENAMED_OPTIONS,
@@ -12,7 +12,7 @@ import * as schema from "../config/schema.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
 import type { TransportFactory } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { type Settings, settingsOf } from "../config/settings.ts";
+import { buildSettings, type Settings } from "../config/settings.ts";
 import type { ControlTransport } from "./connection/channel.ts";
 
 /** The connection options of a PD client, a subset of the full client's options. */
@@ -97,7 +97,7 @@ export interface PdSettings extends Settings {
 
 export function resolvePdSettings(options: PdOptions): PdSettings {
   const checked = PD_OPTIONS.read("the options", options);
-  return { ...checked, ...settingsOf({ ...CLIENT.read("the options", {}), ...checked }) };
+  return { ...checked, ...buildSettings({ ...CLIENT_SCHEMA.read("the options", {}), ...checked }) };
 }
 
 /** Validates an update and returns only the options that it sets. */
@@ -117,7 +117,7 @@ const PD_OPTIONS = schema.object<
   CurrentOptions<PdOptions>,
   Pick<CheckedClientOptions, keyof PdOptions & keyof CurrentOptions>
 >({
-  ...CLIENT.pick(
+  ...CLIENT_SCHEMA.pick(
     "timeoutMs",
     "connectTimeoutMs",
     "waitForPd",

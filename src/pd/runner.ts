@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withNestedJson } from "../bytes/json_form.ts";
+import { attachToJsonDeep } from "../bytes/json_form.ts";
 import * as schema from "../config/schema.ts";
-import { type CallEnvironment, runOperation, spanOf } from "../observe/lifecycle.ts";
+import { type CallEnvironment, createSpanWrapper, runOperation } from "../observe/lifecycle.ts";
 import type { CallOptions } from "../types.ts";
 import type { PdOperationCall, PdOperationRunner } from "./connection/connection.ts";
 import type { PdCore } from "./service.ts";
@@ -22,7 +22,7 @@ export function createPdRunner(
     settings,
     running,
     isInternal,
-    spanFor: (name) => tracer && spanOf(tracer, name, undefined),
+    spanFor: (name) => tracer && createSpanWrapper(tracer, name, undefined),
   };
   return async <T, O extends CallOptions, S extends CallOptions = CallOptions>(
     name: string,
@@ -36,7 +36,7 @@ export function createPdRunner(
       conn.scope.throwIfClosed();
       return work({ deadline: operation.deadline, operation }, checked);
     });
-    return withNestedJson(result);
+    return attachToJsonDeep(result);
   };
 }
 

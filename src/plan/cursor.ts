@@ -4,7 +4,7 @@
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
-import { nameOf } from "../bytes/utf8.ts";
+import { describeType } from "../bytes/utf8.ts";
 
 export interface CursorScope {
   /** The full range of the scan, not its unread part. */
@@ -19,9 +19,9 @@ export interface CursorScope {
  * @param key the last key, without the view's prefix
  */
 export function encodeCursor(scope: CursorScope, key: Uint8Array): string {
-  const body = concatBytes(VERSION, fingerprintOf(scope), key);
+  const body = concatBytes(VERSION, computeFingerprint(scope), key);
   let binary = "";
-  for (const byte of concatBytes(body, checksumOf(body))) binary += String.fromCharCode(byte);
+  for (const byte of concatBytes(body, computeChecksum(body))) binary += String.fromCharCode(byte);
   return btoa(binary).replaceAll("+", "-").replaceAll("/", "_").replace(/=+$/, "");
 }
 
@@ -31,16 +31,18 @@ export function encodeCursor(scope: CursorScope, key: Uint8Array): string {
  */
 export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
   if (typeof cursor !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(cursor)} as "cursor": expected the string returned with a page`);
+    throw new TypeError(
+      `Cannot use ${describeType(cursor)} as "cursor": expected the string returned with a page`,
+    );
   }
   const bytes = decodeBase64Url(cursor);
   const end = bytes.length - CHECKSUM_BYTES;
   const body = bytes.subarray(0, Math.max(0, end));
-  const isIntact = body.length > FINGERPRINT_BYTES && isEqual(checksumOf(body), bytes.subarray(end));
-  if (!isIntact || body[0] !== VERSION[0]) {
+  const isValid = body.length > FINGERPRINT_BYTES && isEqual(computeChecksum(body), bytes.subarray(end));
+  if (!isValid || body[0] !== VERSION[0]) {
     throw new RangeError('Cannot use "cursor": it is damaged, expected the string returned with a page');
   }
-  if (!isEqual(fingerprintOf(scope), body.subarray(1, 1 + FINGERPRINT_BYTES))) {
+  if (!isEqual(computeFingerprint(scope), body.subarray(1, 1 + FINGERPRINT_BYTES))) {
     throw new RangeError(
       'Cannot use "cursor": it belongs to a scan with another range or direction',
     );
@@ -48,13 +50,13 @@ export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
   return body.subarray(1 + FINGERPRINT_BYTES);
 }
 
-function fingerprintOf({ range, isReverse }: CursorScope): Uint8Array {
+function computeFingerprint({ range, isReverse }: CursorScope): Uint8Array {
   // The length prefix makes the concatenation of the bounds unambiguous.
   const length = `${isReverse ? "-" : "+"}${range.start.length}:`;
-  return checksumOf(concatBytes(new TextEncoder().encode(length), range.start, range.end));
+  return computeChecksum(concatBytes(new TextEncoder().encode(length), range.start, range.end));
 }
 
-function checksumOf(bytes: Uint8Array): Uint8Array {
+function computeChecksum(bytes: Uint8Array): Uint8Array {
   const checksum = new Uint8Array(CHECKSUM_BYTES);
   new DataView(checksum.buffer).setUint32(0, Number(crc64(bytes) & 0xffff_ffffn));
   return checksum;

@@ -82,7 +82,7 @@ export interface ItemsRequest<T, I, O> {
   readonly isReverse?: boolean | undefined;
   readonly request: (items: readonly T[]) => RegionRequest<I, O>;
   /** Handles the response for these items. An exception fails the operation. */
-  readonly take: (response: O, items: readonly T[]) => void;
+  readonly onResponse: (response: O, items: readonly T[]) => void;
 }
 
 /**
@@ -93,9 +93,9 @@ export async function sendItems<T, I, O>(
   work: ItemsRequest<T, I, O>,
   operation: Operation,
 ): Promise<void> {
-  const { keyOf, maxSize, sizeOf = unitSize, request, take } = work;
+  const { keyOf, maxSize, sizeOf = unitSize, request, onResponse } = work;
   const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, maxSize);
-  await runShards(new ItemsSource({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
+  await runShards(new LazyBatcher({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
     let response: O | typeof STALE;
     try {
       response = await sender.send(region, request(items), child);
@@ -104,7 +104,7 @@ export async function sendItems<T, I, O>(
       return splitInHalf({ region, items }, error);
     }
     if (response === STALE) return await shardItems(items, { regions, operation: child, keyOf, cut });
-    take(response, items);
+    onResponse(response, items);
     return undefined;
   }, { operation, concurrency });
 }
@@ -117,16 +117,16 @@ function unitSize(): number {
 export interface RangeRequest<I, O> {
   readonly range: KeyRange;
   /** Splits further by bucket, for requests that read the whole range. */
-  readonly isByBucket?: boolean | undefined;
+  readonly byBuckets?: boolean | undefined;
   readonly request: (range: KeyRange) => RegionRequest<I, O>;
   /** Handles the response for one subrange. An exception fails the operation. */
-  readonly take: (response: O) => void;
+  readonly onResponse: (response: O) => void;
 }
 
 /** Sends a request to each region of a range concurrently, clipped to that region. */
 export async function sendRange<I, O>(
   { regions, sender, concurrency }: Routing,
-  { range, isByBucket = false, request, take }: RangeRequest<I, O>,
+  { range, byBuckets = false, request, onResponse }: RangeRequest<I, O>,
   operation: Operation,
 ): Promise<void> {
   const initialShard: RangeShard = { region: undefined, range };
@@ -137,14 +137,14 @@ export async function sendRange<I, O>(
     // Reshard only this subrange; the others are in flight or done.
     if (response === STALE) {
       const shards = await shardRange(shard.range, regions, child);
-      return isByBucket ? shards.flatMap(splitAtBuckets) : shards;
+      return byBuckets ? shards.flatMap(splitAtBuckets) : shards;
     }
-    take(response);
+    onResponse(response);
     return undefined;
   }, { operation, concurrency });
 }
 
-export interface ItemsSourceOptions<T> {
+export interface LazyBatcherOptions<T> {
   readonly regions: RegionSource;
   readonly items: readonly T[];
   readonly keyOf: (item: T) => Uint8Array;
@@ -161,31 +161,31 @@ export interface ItemsSourceOptions<T> {
  * Lazily batches items by region and size, so that the first requests are in flight before a long list is
  * fully processed.
  */
-export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
-  readonly #options: ItemsSourceOptions<T>;
+export class LazyBatcher<T> implements ShardSource<ItemsShard<T>> {
+  readonly #options: LazyBatcherOptions<T>;
   /** The partly filled batch of each region. */
   readonly #openBatches = new Map<Region, OpenBatch<T>>();
-  #consumed = 0;
+  #consumedCount = 0;
   isDone = false;
 
-  constructor(options: ItemsSourceOptions<T>) {
+  constructor(options: LazyBatcherOptions<T>) {
     this.#options = options;
   }
 
   /** Returns the next batches; at least one unless the items are exhausted. */
   async next(operation: Operation): Promise<ItemsShard<T>[]> {
     const { items } = this.#options;
-    if (this.#consumed === 0 && items.length > WINDOW_SIZE) await this.#warmCache(operation);
-    const yielder = new TimeSlicer(operation.deadline.clock);
+    if (this.#consumedCount === 0 && items.length > WINDOW_SIZE) await this.#warmCache(operation);
+    const timeSlicer = new TimeSlicer(operation.deadline.clock);
     for (;;) {
       const shards = await this.#group(this.#nextWindow(), operation);
-      if (this.#consumed === items.length) {
+      if (this.#consumedCount === items.length) {
         this.isDone = true;
         for (const [region, { items }] of this.#openBatches) shards.push({ region, items });
         return shards;
       }
       if (shards.length > 0) return shards;
-      if (yielder.isExpired(WINDOW_SIZE)) await yielder.next();
+      if (timeSlicer.isExpired(WINDOW_SIZE)) await timeSlicer.next();
       operation.deadline.throwIfExpired("send a batch");
     }
   }
@@ -215,9 +215,11 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   /** Returns the next window of items that pass the filter. */
   #nextWindow(): readonly T[] {
     const { items, filter, isReverse = false } = this.#options;
-    const from = isReverse ? Math.max(0, items.length - this.#consumed - WINDOW_SIZE) : this.#consumed;
-    const chunk = items.slice(from, isReverse ? items.length - this.#consumed : from + WINDOW_SIZE);
-    this.#consumed += chunk.length;
+    const from = isReverse
+      ? Math.max(0, items.length - this.#consumedCount - WINDOW_SIZE)
+      : this.#consumedCount;
+    const chunk = items.slice(from, isReverse ? items.length - this.#consumedCount : from + WINDOW_SIZE);
+    this.#consumedCount += chunk.length;
     if (filter === undefined) return chunk;
     return isReverse ? chunk.reverse().filter(filter).reverse() : chunk.filter(filter);
   }

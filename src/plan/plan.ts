@@ -3,12 +3,12 @@
 import { copyBytes } from "../bytes/concat.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
-import { type KeyInput, nameOf } from "../bytes/utf8.ts";
+import { deepCopy, toBytesCopy } from "../bytes/ownership.ts";
+import { describeType, type KeyInput } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions, checkNumber } from "../config/checks.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import { withJson } from "../bytes/json_form.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import { STALE } from "../region/send.ts";
 import type { Region } from "../region/cache/region.ts";
 import { textErrorOf } from "../region/failure/response_error.ts";
@@ -91,22 +91,24 @@ export function createPlan<I, O>(
   body: Partial<I>,
 ): PlanStart<I, O> {
   if (typeof userCommand?.encode !== "function" || !Object.hasOwn(COMMANDS, userCommand.name)) {
-    throw new TypeError(`Cannot plan ${nameOf(userCommand)}: expected one of the requests in "Rpc"`);
+    throw new TypeError(`Cannot plan ${describeType(userCommand)}: expected one of the requests in "Rpc"`);
   }
-  const command = descriptorOf(userCommand);
+  const command = resolveDescriptor(userCommand);
   if (typeof body !== "object" || body === null) {
-    throw new TypeError(`Cannot use ${nameOf(body)} as the body of ${command.name}: expected an object`);
+    throw new TypeError(
+      `Cannot use ${describeType(body)} as the body of ${command.name}: expected an object`,
+    );
   }
-  const commonFields = copyTree(body);
+  const commonFields = deepCopy(body);
   // The caller's types guarantee that the two partial bodies form a complete one.
-  const mergeBody = (shardFields: Partial<I>): I => ({ ...commonFields, ...copyTree(shardFields) }) as I;
+  const mergeBody = (shardFields: Partial<I>): I => ({ ...commonFields, ...deepCopy(shardFields) }) as I;
   const plan = (target: PlanTarget<O>): Plan<O, O[]> =>
     new PlanBuilder(context, { command, target }, planDefaults(collect<O>()));
   return {
     toRegionsOf: (range, bodyOf) =>
       plan(regionsTarget(context, { command, range: toRange(range), bodyOf, mergeBody })),
     toKeys: (keys, bodyOf) => {
-      const uniqueKeys = [...new KeySet([...keys].map(toOwnBytes))];
+      const uniqueKeys = [...new KeySet([...keys].map(toBytesCopy))];
       return plan(keysTarget(context, { command, keys: uniqueKeys, bodyOf, mergeBody }));
     },
     toStores: () => plan(storesTarget(context, { command, body: mergeBody({}) })),
@@ -117,7 +119,7 @@ export function createPlan<I, O>(
  * Returns the descriptor of a command, which may be a user's modified copy. A copy keeps the RPC's safety
  * checks, but a custom `encode` or `decode` disables the built-in fast path.
  */
-function descriptorOf<I, O>(userCommand: Command<I, O>): Descriptor<I, O> {
+function resolveDescriptor<I, O>(userCommand: Command<I, O>): Descriptor<I, O> {
   const builtin = COMMANDS[userCommand.name] as unknown as Descriptor<I, O>;
   const command: Descriptor<I, O> = { ...builtin, ...userCommand };
   return {
@@ -140,13 +142,13 @@ interface PlanShard<O> {
 type PlanTarget<O> = (operation: Operation) => Promise<readonly PlanShard<O>[]>;
 
 interface PlanOptions<O, A> {
-  readonly isRetried: boolean;
+  readonly retries: boolean;
   readonly parts: number | undefined;
   readonly merge: Merge<A, O>;
 }
 
 function planDefaults<O, A>(merge: Merge<A, O>): PlanOptions<O, A> {
-  return { isRetried: false, parts: undefined, merge };
+  return { retries: false, parts: undefined, merge };
 }
 
 class PlanBuilder<O, A> implements Plan<O, A> {
@@ -165,7 +167,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
   }
 
   retryRegionErrors(): Plan<O, A> {
-    return new PlanBuilder(this.#context, this.#request, { ...this.#options, isRetried: true });
+    return new PlanBuilder(this.#context, this.#request, { ...this.#options, retries: true });
   }
 
   concurrency(parts: number): Plan<O, A> {
@@ -175,7 +177,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
 
   merge<B>(initial: B, step: (result: B, response: O) => B): Plan<O, B> {
     if (typeof step !== "function") {
-      throw new TypeError(`Cannot merge with ${nameOf(step)}: expected a function`);
+      throw new TypeError(`Cannot merge with ${describeType(step)}: expected a function`);
     }
     const merge: Merge<B, O> = { initial: () => initial, step };
     return new PlanBuilder(this.#context, this.#request, { ...this.#options, merge });
@@ -185,7 +187,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
     checkCallOptions(options);
     const { session, defaults } = this.#context;
     const { command, target } = this.#request;
-    const { isRetried, merge, parts } = this.#options;
+    const { retries, merge, parts } = this.#options;
     const concurrency = parts ?? session.routing.concurrency;
     let result = merge.initial();
     await runOperation(session, { name: `plan.${command.name}`, options, defaults }, async (operation) => {
@@ -197,12 +199,12 @@ class PlanBuilder<O, A> implements Plan<O, A> {
         if (response !== STALE) {
           const errorText = textErrorOf(response);
           if (errorText !== undefined) throw serverError(command.name, errorText);
-          const responseCopy = copyTree(response);
-          withJson(responseCopy as object);
+          const responseCopy = deepCopy(response);
+          attachToJson(responseCopy as object);
           result = merge.step(result, responseCopy);
           return undefined;
         }
-        if (isRetried) return await shard.reshard(child);
+        if (retries) return await shard.reshard(child);
         throw new TikvError(
           "region-unavailable",
           `Cannot send ${command.name}: its region has split or moved, ` +
@@ -230,17 +232,17 @@ function regionsTarget<I, O>(
   },
 ): PlanTarget<O> {
   const { regions, sender } = session.routing;
-  const shardsOf = async (input: KeyRange, operation: Operation): Promise<PlanShard<O>[]> => {
+  const createShards = async (input: KeyRange, operation: Operation): Promise<PlanShard<O>[]> => {
     const parts = await shardRange(input, regions, operation);
     return parts.map(({ region, range: shard }) => ({
       send: region === undefined
         ? undefined
         : (operation) =>
-          sender.send(region, sender.request(command, mergeBody(bodyOf(copyTree(shard)))), operation),
-      reshard: (operation) => shardsOf(shard, operation),
+          sender.send(region, sender.request(command, mergeBody(bodyOf(deepCopy(shard)))), operation),
+      reshard: (operation) => createShards(shard, operation),
     }));
   };
-  return (operation) => shardsOf(range, operation);
+  return (operation) => createShards(range, operation);
 }
 
 function keysTarget<I, O>(
@@ -253,17 +255,20 @@ function keysTarget<I, O>(
   },
 ): PlanTarget<O> {
   const { regions, sender } = session.routing;
-  const shardOf = (region: Region, items: readonly Uint8Array[]): PlanShard<O> => ({
+  const createShard = (region: Region, items: readonly Uint8Array[]): PlanShard<O> => ({
     send: (operation) =>
-      sender.send(region, sender.request(command, mergeBody(bodyOf(copyTree(items)))), operation),
-    reshard: (operation) => shardsOf(items, operation),
+      sender.send(region, sender.request(command, mergeBody(bodyOf(deepCopy(items)))), operation),
+    reshard: (operation) => createShards(items, operation),
   });
-  const shardsOf = async (input: readonly Uint8Array[], operation: Operation): Promise<PlanShard<O>[]> => {
+  const createShards = async (
+    input: readonly Uint8Array[],
+    operation: Operation,
+  ): Promise<PlanShard<O>[]> => {
     const cut = (items: readonly Uint8Array[]) => batchByCount(items, KEYS_PER_REQUEST);
     const parts = await shardItems(input, { regions, operation, keyOf: (key) => key, cut });
-    return parts.map(({ region, items }) => shardOf(region, items));
+    return parts.map(({ region, items }) => createShard(region, items));
   };
-  return (operation) => shardsOf(keys, operation);
+  return (operation) => createShards(keys, operation);
 }
 
 function storesTarget<I, O>({ stores }: PlanContext, request: PlanStoreRequest<I, O>): PlanTarget<O> {

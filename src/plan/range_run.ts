@@ -4,7 +4,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
-import { withNestedJson } from "../bytes/json_form.ts";
+import { attachToJsonDeep } from "../bytes/json_form.ts";
 import {
   contains,
   copyRange,
@@ -13,12 +13,12 @@ import {
   type RangeInput,
   toRange,
 } from "../bytes/key_range.ts";
-import { nameOf, utf8Encode } from "../bytes/utf8.ts";
+import { describeType, utf8Encode } from "../bytes/utf8.ts";
 import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import { decodeCursor, encodeCursor } from "./cursor.ts";
 import { runSubranges } from "./range_task.ts";
-import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
+import { longCallOptions, runOperation } from "../observe/lifecycle.ts";
 import type { Session } from "./dispatch.ts";
 
 /** The work done by a task, for {@linkcode RangeTask.count}. */
@@ -130,7 +130,9 @@ export async function runOnRange(
     countsRegions,
     concurrency = session.routing.concurrency,
   } = RUN_SCHEMA.ofCall(options);
-  if (typeof work !== "function") throw new TypeError(`Cannot run ${nameOf(work)}: expected a function`);
+  if (typeof work !== "function") {
+    throw new TypeError(`Cannot run ${describeType(work)}: expected a function`);
+  }
   if (byBuckets && regionsPerTask > 1) {
     throw new TypeError('Cannot use "byBuckets" with several regions for each task: expected one of them');
   }
@@ -140,7 +142,7 @@ export async function runOnRange(
   const cursorAt = (key: Uint8Array): string =>
     encodeCursor({ range: fullRange, isReverse: false }, concatBytes(scopeHash, key));
 
-  const start = startOfLongCall(session, { name: "ranges.run", options, defaults });
+  const start = longCallOptions(session, { name: "ranges.run", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const totalRegions = countsRegions && !isEmptyRange(range)
       ? await countRegions(range, operation)
@@ -151,7 +153,7 @@ export async function runOnRange(
     const progressAt = (nextCursor: string | undefined): RangeProgress => {
       const remainingRegions = totalRegions === undefined ? undefined : Math.max(0, totalRegions - regions);
       const workMs = clock.now() - startedAt;
-      return withNestedJson({
+      return attachToJsonDeep({
         regions,
         tasks,
         keys,
@@ -169,12 +171,15 @@ export async function runOnRange(
     await runSubranges(session.routing.regions, {
       range,
       regionsPerTask,
-      isByBucket: byBuckets,
+      byBuckets,
       concurrency,
       lookupMs: session.settings.timeoutMs,
       work: async (subrange, { deadline }) => {
         const abortController = new AbortController();
-        const release = deadline.onExpired(ACTION_DESCRIPTION, (reason) => abortController.abort(reason));
+        const removeListener = deadline.onExpired(
+          ACTION_DESCRIPTION,
+          (reason) => abortController.abort(reason),
+        );
         let taskStats = { keys: 0, bytes: 0 };
         const task: RangeTask = {
           ...subrange,
@@ -189,15 +194,15 @@ export async function runOnRange(
           // A callback that ignores its signal must not block the caller.
           await deadline.race(Promise.resolve().then(() => work(task)), ACTION_DESCRIPTION);
         } finally {
-          release();
+          removeListener();
         }
         keys += taskStats.keys;
         bytes += taskStats.bytes;
       },
-      onDone: (subrange, doneKey) => {
+      onDone: (subrange, checkpointKey) => {
         regions += subrange.regions;
         tasks++;
-        onProgress?.(progressAt(doneKey === undefined ? undefined : cursorAt(doneKey)));
+        onProgress?.(progressAt(checkpointKey === undefined ? undefined : cursorAt(checkpointKey)));
       },
     }, operation);
     return progressAt(undefined);
@@ -228,8 +233,8 @@ function rangeAfterCursor(fullRange: KeyRange, scopeHash: Uint8Array, cursor: st
 
 const ACTION_DESCRIPTION = "work on a range";
 const SCOPE_HASH_BYTES = 8;
-const amount = schema.number(0).default(0).orNull();
-const STATS_SCHEMA = schema.object<Partial<RangeStats>>({ keys: amount, bytes: amount });
+const countField = schema.number(0).default(0).orNull();
+const STATS_SCHEMA = schema.object<Partial<RangeStats>>({ keys: countField, bytes: countField });
 const RUN_SCHEMA = schema.call<RangeRunOptions, Pick<RangeRunOptions, "concurrency">>({
   concurrency: schema.integer(1, 2 ** 16),
   regionsPerTask: schema.integer(1, 2 ** 20).default(1),

@@ -23,11 +23,11 @@ export interface Subrange {
   readonly regions: number;
 }
 
-export interface SubrangeWork {
+export interface SubrangeOptions {
   readonly range: KeyRange;
   readonly regionsPerTask: number;
   /** Creates one subrange per bucket, if the region has buckets. Requires one region per task. */
-  readonly isByBucket?: boolean | undefined;
+  readonly byBuckets?: boolean | undefined;
   readonly concurrency: number;
   /** Timeout of each region lookup. */
   readonly lookupMs: number;
@@ -36,7 +36,7 @@ export interface SubrangeWork {
    * Called after each subrange with the key below which all work is done; undefined when the range is
    * complete.
    */
-  readonly onDone?: ((subrange: Subrange, doneKey: Uint8Array | undefined) => void) | undefined;
+  readonly onDone?: ((subrange: Subrange, checkpointKey: Uint8Array | undefined) => void) | undefined;
 }
 
 /**
@@ -45,14 +45,14 @@ export interface SubrangeWork {
  */
 export async function runSubranges(
   regions: Pick<RegionSource, "locateRange">,
-  { work, onDone, concurrency, ...sourceOptions }: SubrangeWork,
+  { work, onDone, concurrency, ...sourceOptions }: SubrangeOptions,
   operation: Operation,
 ): Promise<void> {
   const source = new SubrangeSource(regions, { ...sourceOptions, concurrency });
   await runShards(source, async (subrange, child) => {
     await work(subrange, child);
-    const doneKey = source.finish(subrange);
-    onDone?.(subrange, doneKey);
+    const checkpointKey = source.finish(subrange);
+    onDone?.(subrange, checkpointKey);
     return undefined;
   }, { operation, concurrency });
 }
@@ -78,18 +78,18 @@ export async function runByRegion(
 
 class SubrangeSource implements ShardSource<Subrange> {
   readonly #regions: Pick<RegionSource, "locateRange">;
-  readonly #options: Omit<SubrangeWork, "work" | "onDone">;
+  readonly #options: Omit<SubrangeOptions, "work" | "onDone">;
   /** Whether each subrange is done, in key order, starting at the first unfinished one. */
   readonly #pending = new Map<Subrange, boolean>();
   #nextKey: Uint8Array;
-  #doneKey: Uint8Array;
+  #checkpointKey: Uint8Array;
   #isDone: boolean;
 
-  constructor(regions: Pick<RegionSource, "locateRange">, options: Omit<SubrangeWork, "work" | "onDone">) {
+  constructor(regions: Pick<RegionSource, "locateRange">, options: Omit<SubrangeOptions, "work" | "onDone">) {
     this.#regions = regions;
     this.#options = options;
     this.#nextKey = options.range.start;
-    this.#doneKey = options.range.start;
+    this.#checkpointKey = options.range.start;
     this.#isDone = isEmptyRange(options.range);
   }
 
@@ -99,7 +99,7 @@ class SubrangeSource implements ShardSource<Subrange> {
 
   async next(operation: Operation): Promise<readonly Subrange[]> {
     if (this.#isDone) return [];
-    const { range: { end }, regionsPerTask, isByBucket = false, concurrency, lookupMs } = this.#options;
+    const { range: { end }, regionsPerTask, byBuckets = false, concurrency, lookupMs } = this.#options;
     const lookup = operation.fork({ deadline: operation.deadline.within(lookupMs) });
     const limit = regionsPerTask * Math.min(concurrency, MAX_SUBRANGES_PER_LOOKUP);
     const regions = await this.#regions.locateRange({ start: this.#nextKey, end }, lookup, { limit });
@@ -109,7 +109,7 @@ class SubrangeSource implements ShardSource<Subrange> {
       const groupEnd = group.at(-1)?.end ?? end;
       const isLast = compareEnds(groupEnd, end) >= 0;
       const fullShard = { region: group[0], range: { start: this.#nextKey, end: isLast ? end : groupEnd } };
-      const shards = isByBucket && group.length === 1 ? splitAtBuckets(fullShard) : [fullShard];
+      const shards = byBuckets && group.length === 1 ? splitAtBuckets(fullShard) : [fullShard];
       for (const [shardIndex, { range }] of shards.entries()) {
         const subrange = { range, regions: shardIndex === shards.length - 1 ? group.length : 0 };
         subranges.push(subrange);
@@ -126,10 +126,10 @@ class SubrangeSource implements ShardSource<Subrange> {
     this.#pending.set(subrange, true);
     for (const [first, isDone] of this.#pending) {
       if (!isDone) break;
-      this.#doneKey = first.range.end;
+      this.#checkpointKey = first.range.end;
       this.#pending.delete(first);
     }
-    return this.#isDone && this.#pending.size === 0 ? undefined : this.#doneKey;
+    return this.#isDone && this.#pending.size === 0 ? undefined : this.#checkpointKey;
   }
 }
 

@@ -20,7 +20,7 @@ import type { Version2Weights } from "../config/client_options.ts";
 import { noopObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
-import { trafficOf, ZONE_LABEL } from "../region/traffic.ts";
+import { sumTraffic, ZONE_LABEL } from "../region/traffic.ts";
 import { findAttemptRecord } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
 import type { RequestSender } from "./dispatch.ts";
@@ -72,10 +72,10 @@ export function withResourceControl(
       const cost = computeRequestCost(weights, size);
       const { clock } = operation.environment;
       const startedAt = clock.now();
-      const waitForTokens = async (wait: Promise<void> | undefined): Promise<void> => {
-        if (wait === undefined) return;
+      const waitForTokens = async (acquisition: Promise<void> | undefined): Promise<void> => {
+        if (acquisition === undefined) return;
         try {
-          await operation.during("units", () => wait);
+          await operation.during("units", () => acquisition);
         } catch (error) {
           const waitMs = clock.now() - startedAt;
           const zeroUnits = { read: 0, write: 0, version2: 0, waitMs };
@@ -101,7 +101,7 @@ export function withResourceControl(
         request.units = undefined;
         return response;
       }
-      const traffic = trafficOf(records.slice(firstRecordIndex));
+      const traffic = sumTraffic(records.slice(firstRecordIndex));
       const details = execDetailsOf(findAttemptRecord(response as MeasuredResponse, records));
       const responseCost: Consumption = computeResponseCost(weights, size, {
         ...sizeOfResponse(response as ResponseData, { details, weights: ruV2Weights, isWrite: size.isWrite }),
@@ -146,7 +146,7 @@ function sizeOfBody(
   { key, value, mutations, pairs, keys, primaryLock, secondaries }: WriteRequestBody,
 ): number {
   return sizeOf(key) + sizeOf(value) + sizeOfPairs(mutations) + sizeOfPairs(pairs) + sizeOf(primaryLock) +
-    sumOf(keys, sizeOf) + sumOf(secondaries, sizeOf);
+    sumBy(keys, sizeOf) + sumBy(secondaries, sizeOf);
 }
 
 /** The fields that carry data in any response. */
@@ -179,10 +179,10 @@ function sizeOfResponse(
 }
 
 function sizeOfPairs(pairs: readonly SizedPair[] | undefined): number {
-  return sumOf(pairs, ({ key, value }) => sizeOf(key) + sizeOf(value));
+  return sumBy(pairs, ({ key, value }) => sizeOf(key) + sizeOf(value));
 }
 
-function sumOf<T>(items: readonly T[] | undefined, size: (item: T) => number): number {
+function sumBy<T>(items: readonly T[] | undefined, size: (item: T) => number): number {
   let sum = 0;
   for (const item of items ?? []) sum += size(item);
   return sum;

@@ -5,13 +5,13 @@ import type { Operation } from "../async/operation/operation.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
-import { YOUNG } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/young_array.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";
 import type { Settings } from "../config/settings.ts";
 import type { Entry } from "../types.ts";
-import { anySignal, type OperationStart, PublicCall } from "../observe/lifecycle.ts";
+import { anySignal, type OperationInit, PublicCall } from "../observe/lifecycle.ts";
 import type { Session } from "./dispatch.ts";
 import type { ScanRequest } from "./scan_options.ts";
 import type { PageTiming } from "./scan_result.ts";
@@ -32,7 +32,7 @@ export interface PartialPage<E> {
   readonly lastKey: Uint8Array | undefined;
 }
 
-export interface PageCalls {
+export interface ScanContext {
   readonly regions: RegionSource;
   readonly pageBytes: number;
   /** Cancels the scan, including the request in flight. */
@@ -54,14 +54,14 @@ export type LoadPage<E> = (
 type PageEntry = Entry<Uint8Array, Uint8Array | undefined>;
 
 /** Loads each page as a separate call, with its own timeout, span and events. */
-export function pageCallsOf(
+export function createScanContext(
   session: Session,
-  { name, options, defaults }: OperationStart,
+  { name, options, defaults }: OperationInit,
   timing?: PageTiming,
-): PageCalls {
+): ScanContext {
   const { timeoutMs } = options ?? {};
   return {
-    ...YOUNG,
+    ...NO_PRETENURE,
     regions: session.routing.regions,
     pageBytes: session.settings.scanPageBytes,
     timing,
@@ -72,7 +72,7 @@ export function pageCallsOf(
 }
 
 /** Loads all pages within one operation. */
-export function pageCallsInOperation({ routing, settings }: Session, operation: Operation): PageCalls {
+export function createNestedScanContext({ routing, settings }: Session, operation: Operation): ScanContext {
   return {
     regions: routing.regions,
     pageBytes: settings.scanPageBytes,
@@ -102,17 +102,17 @@ export function nestedPageCall(operation: Operation): PageCall {
 export function scanPages<E extends PageEntry>(
   scan: ScanRequest,
   load: LoadPage<E>,
-  calls: PageCalls,
+  scanContext: ScanContext,
 ): Pages<E> {
-  const { signal, timing } = calls;
-  if (timing === "on-demand") return new PageReader(scan, load, calls);
+  const { signal, timing } = scanContext;
+  if (timing === "on-demand") return new PageReader(scan, load, scanContext);
   const abortController = new AbortController();
   const combinedSignal = signal === undefined
     ? abortController.signal
     : AbortSignal.any([signal, abortController.signal]);
   const pages = prefetch(
-    new PageReader(scan, load, { ...calls, signal: combinedSignal }),
-    () => abortController.abort(CLOSED_EARLY),
+    new PageReader(scan, load, { ...scanContext, signal: combinedSignal }),
+    () => abortController.abort(EARLY_CLOSE_REASON),
   );
   return stopOnAbort(pages, signal);
 }
@@ -131,23 +131,23 @@ async function* stopOnAbort<T>(
 /** Reads each page on demand. Not a generator, which would add 10% to the CPU time of a short scan. */
 class PageReader<E extends PageEntry> implements Pages<E> {
   readonly #load: LoadPage<E>;
-  readonly #calls: PageCalls;
+  readonly #context: ScanContext;
   readonly #isReverse: boolean;
   readonly #pageSize: PageSize;
   /** Undefined during a read, and after the last page or an error. */
   #remainingRange: KeyRange | undefined;
-  #remaining: number;
+  #remainingLimit: number;
   #pendingRead: Promise<unknown> | undefined;
   #isReading = false;
   #isClosed = false;
 
-  constructor(scan: ScanRequest, load: LoadPage<E>, calls: PageCalls) {
+  constructor(scan: ScanRequest, load: LoadPage<E>, scanContext: ScanContext) {
     this.#load = load;
-    this.#calls = calls;
+    this.#context = scanContext;
     this.#isReverse = scan.reverse;
-    this.#pageSize = new PageSize(scan.batchSize, calls.pageBytes);
+    this.#pageSize = new PageSize(scan.batchSize, scanContext.pageBytes);
     this.#remainingRange = scan.limit > 0 ? scan.range : undefined;
-    this.#remaining = scan.limit;
+    this.#remainingLimit = scan.limit;
   }
 
   [Symbol.asyncIterator](): this {
@@ -168,7 +168,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   }
 
   async #next(): Promise<IteratorResult<readonly E[], void>> {
-    const { signal, nextCall } = this.#calls;
+    const { signal, nextCall } = this.#context;
     while (this.#remainingRange !== undefined && !isEmptyRange(this.#remainingRange) && !this.#isClosed) {
       const remainingRange = this.#remainingRange;
       this.#remainingRange = undefined;
@@ -179,12 +179,12 @@ class PageReader<E extends PageEntry> implements Pages<E> {
         // Create the operation before admission, so that an admission error includes the operation's context.
         const operation = call.begin();
         call.enter();
-        const inSpan = call.span();
+        const runInSpan = call.span();
         const read = (): Promise<readonly E[]> => this.#read(remainingRange, operation);
-        const entries = await (inSpan === undefined ? read() : inSpan(read));
+        const entries = await (runInSpan === undefined ? read() : runInSpan(read));
         if (entries.length > 0) return { done: false, value: entries };
       } catch (error) {
-        isClosedEarly = error === CLOSED_EARLY;
+        isClosedEarly = error === EARLY_CLOSE_REASON;
         throw call.fail(error);
       } finally {
         this.#isReading = false;
@@ -198,7 +198,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
 
   /** Loads the next page of `remainingRange`, retrying until the deadline. */
   async #read(remainingRange: KeyRange, operation: Operation): Promise<readonly E[]> {
-    const { regions } = this.#calls;
+    const { regions } = this.#context;
     for (;;) {
       operation.deadline.throwIfExpired("scan");
       const region = this.#isReverse
@@ -211,11 +211,11 @@ class PageReader<E extends PageEntry> implements Pages<E> {
           `Cannot scan: the lookup returned region ${region.id}, which does not cover the range`,
         );
       }
-      const limit = Math.min(this.#pageSize.next(), this.#remaining);
+      const limit = Math.min(this.#pageSize.next(), this.#remainingLimit);
       try {
-        const page = await this.#load({ ...YOUNG, region, range, limit }, operation);
+        const page = await this.#load({ ...NO_PRETENURE, region, range, limit }, operation);
         if (page === STALE) continue;
-        return this.#advance(isEntryList(page) ? pageOf(page, limit) : page, range, remainingRange);
+        return this.#advance(isEntryList(page) ? toPartialPage(page, limit) : page, range, remainingRange);
       } catch (error) {
         // Retry with a smaller page.
         if (!TikvError.is(error) || error.kind !== "too-large" || !this.#pageSize.shrink(limit)) throw error;
@@ -225,8 +225,8 @@ class PageReader<E extends PageEntry> implements Pages<E> {
 
   /** Advances the scan position past a page that was read from `range`. */
   #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, remainingRange: KeyRange): readonly E[] {
-    this.#remaining -= entries.length;
-    if (this.#remaining <= 0) return entries;
+    this.#remainingLimit -= entries.length;
+    if (this.#remainingLimit <= 0) return entries;
     this.#pageSize.record(entries);
     const isReverse = this.#isReverse;
     this.#remainingRange = lastKey === undefined
@@ -240,7 +240,7 @@ function isEntryList<E>(page: readonly E[] | PartialPage<E>): page is readonly E
   return Array.isArray(page);
 }
 
-function pageOf<E extends PageEntry>(
+function toPartialPage<E extends PageEntry>(
   entries: readonly E[],
   limit: number,
 ): PartialPage<E> {
@@ -250,7 +250,7 @@ function pageOf<E extends PageEntry>(
 /**
  * Returns a response's pairs as entries. An interceptor's response may have extra fields, which are dropped.
  */
-export function entriesOf(pairs: readonly Entry[], { interceptors }: Settings): readonly Entry[] {
+export function toEntries(pairs: readonly Entry[], { interceptors }: Settings): readonly Entry[] {
   return interceptors.length === 0 ? pairs : pairs.map(({ key, value }) => ({ key, value }));
 }
 
@@ -346,4 +346,4 @@ class PageSize {
 const FIRST_PAGE_KEYS = 256;
 // client-go's largest page (`MaxRawKVScanLimit`), which stores are known to serve.
 const MAX_PAGE_KEYS = 10_240;
-const CLOSED_EARLY = new DOMException("The scan was closed early", "AbortError");
+const EARLY_CLOSE_REASON = new DOMException("The scan was closed early", "AbortError");

@@ -4,7 +4,7 @@ import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { contains, intersect, keyAfter, type KeyRange } from "../bytes/key_range.ts";
-import { YOUNG } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/young_array.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ViewRange } from "../codec/coding.ts";
 import { type CursorScope, decodeCursor } from "./cursor.ts";
@@ -54,19 +54,19 @@ export type ScanDefaults = schema.Call & { batchSize: number | undefined };
 export const MAX_PAGE_LIMIT = 0xffff_ffff;
 
 /** A `limit` of at least `min`, or `Infinity`. */
-export function limitFrom(min: number): schema.Field<number, number, number> {
+export function limitField(min: number): schema.Field<number, number, number> {
   const finiteLimit = schema.integer(min);
   return schema.custom((name, value: number) => value === Infinity ? value : finiteLimit.check(name, value))
     .default(Infinity);
 }
 
 /** The options that every scan has. */
-export const SCAN_OPTIONS: schema.Schema<ScanOptions<unknown>, CheckedScan> = schema.object<
+export const SCAN_OPTIONS_SCHEMA: schema.Schema<ScanOptions<unknown>, CheckedScan> = schema.object<
   ScanOptions<unknown>,
   ScanDefaults
 >({
   ...schema.CALL,
-  limit: limitFrom(1),
+  limit: limitField(1),
   reverse: schema.boolean.default(false),
   batchSize: schema.integer(1, MAX_PAGE_LIMIT),
   // `remainingRange()` checks these two against the view's codec and the range.
@@ -77,7 +77,7 @@ export const SCAN_OPTIONS: schema.Schema<ScanOptions<unknown>, CheckedScan> = sc
 /** Checks the options of a scan when it is created, not when it is read. */
 export function checkScanOptions(
   options: ScanOptions<unknown> = {},
-  optionsSchema: Pick<typeof SCAN_OPTIONS, "read"> = SCAN_OPTIONS,
+  optionsSchema: Pick<typeof SCAN_OPTIONS_SCHEMA, "read"> = SCAN_OPTIONS_SCHEMA,
 ): CheckedScan {
   return optionsSchema.read("the options of the scan", options);
 }
@@ -98,7 +98,7 @@ export function remainingRange<K extends KeyCodec<unknown>>(
   range: ViewRange<K>,
   { after, cursor, reverse }: Partial<Pick<CheckedScan, "after" | "cursor">> & Pick<CheckedScan, "reverse">,
 ): { readonly remaining: KeyRange; readonly scope: CursorScope } {
-  const scope = { ...YOUNG, range: coding.encodeRange(range), isReverse: reverse };
+  const scope = { ...NO_PRETENURE, range: coding.encodeRange(range), isReverse: reverse };
   const hasCursor = cursor !== undefined && cursor !== null;
   if (after !== undefined) {
     if (hasCursor) throw new TypeError('Cannot use "after" and "cursor" together: expected one of them');

@@ -108,14 +108,14 @@ export class ScanResult<T> implements AsyncIterable<T> {
    * rejection.
    */
   #run<R>(work: () => Promise<R>): Promise<R> {
-    const withFrames = async (): Promise<R> => {
+    const runWithCallerFrames = async (): Promise<R> => {
       try {
         return await work();
       } catch (error) {
         throw withCallerFrames(error);
       }
     };
-    return this.#track === undefined ? withFrames() : this.#track(withFrames);
+    return this.#track === undefined ? runWithCallerFrames() : this.#track(runWithCallerFrames);
   }
 }
 

@@ -156,7 +156,7 @@ export function splitInHalf<T>({ region, items }: ItemsShard<T>, error: unknown)
  * Processes one shard. Returns its replacements if it must be resharded (its region split or moved), and
  * undefined when it is done.
  */
-export type ShardWork<P> = (shard: P, operation: Operation) => Promise<readonly P[] | undefined>;
+export type ShardHandler<P> = (shard: P, operation: Operation) => Promise<readonly P[] | undefined>;
 
 /** Produces shards lazily, while earlier ones run. */
 export interface ShardSource<P> {
@@ -177,7 +177,7 @@ export interface ShardRunOptions {
  */
 export async function runShards<P>(
   shards: readonly P[] | ShardSource<P>,
-  work: ShardWork<P>,
+  work: ShardHandler<P>,
   { operation, concurrency }: ShardRunOptions,
 ): Promise<void> {
   const source = "next" in shards ? shards : undefined;
@@ -188,7 +188,9 @@ export async function runShards<P>(
     pendingShards = await work(pendingShards[0] as P, operation) ?? [];
   }
   if (pendingShards.length > 0) {
-    await new ShardRun(work, { operation, concurrency }, isExhausted ? undefined : source).run(pendingShards);
+    await new ShardRunner(work, { operation, concurrency }, isExhausted ? undefined : source).run(
+      pendingShards,
+    );
   }
 }
 
@@ -197,16 +199,16 @@ interface ShardTask<P> {
   readonly operation: Operation;
 }
 
-class ShardRun<P> {
-  readonly #work: ShardWork<P>;
+class ShardRunner<P> {
+  readonly #work: ShardHandler<P>;
   readonly #parent: Operation;
   readonly #concurrency: number;
   readonly #source: ShardSource<P> | undefined;
   readonly #abortController = new AbortController();
   readonly #deadline: Deadline;
   readonly #queue: ShardTask<P>[] = [];
-  readonly #yielder: TimeSlicer;
-  #running = 0;
+  readonly #timeSlicer: TimeSlicer;
+  #runningCount = 0;
   #isLoading = false;
   #isYielding = false;
   #failure: { readonly error: unknown } | undefined;
@@ -214,7 +216,7 @@ class ShardRun<P> {
   #settle: () => void = () => {};
 
   constructor(
-    work: ShardWork<P>,
+    work: ShardHandler<P>,
     { operation, concurrency }: ShardRunOptions,
     source: ShardSource<P> | undefined,
   ) {
@@ -223,7 +225,7 @@ class ShardRun<P> {
     this.#concurrency = concurrency;
     this.#source = source;
     this.#deadline = operation.deadline.withSignal(this.#abortController.signal);
-    this.#yielder = new TimeSlicer(operation.deadline.clock);
+    this.#timeSlicer = new TimeSlicer(operation.deadline.clock);
   }
 
   async run(shards: readonly P[]): Promise<void> {
@@ -250,22 +252,22 @@ class ShardRun<P> {
 
   #startNext(): void {
     if (this.#isYielding) return;
-    while (this.#running < this.#concurrency && this.#failure === undefined) {
+    while (this.#runningCount < this.#concurrency && this.#failure === undefined) {
       const task = this.#queue.shift();
       if (task === undefined) break;
-      this.#running++;
+      this.#runningCount++;
       void this.#runShard(task);
       // Starting a shard encodes its request synchronously, so yield when the time slice expires.
-      if (this.#yielder.isExpired(SHARD_STEPS)) return void this.#yieldToEventLoop();
+      if (this.#timeSlicer.isExpired(SHARD_STEPS)) return void this.#yieldToEventLoop();
     }
     // Prefetch the next shards while the current ones run.
     if (this.#queue.length === 0 && this.#failure === undefined) this.#loadNext();
-    if (this.#running === 0 && !this.#isLoading) this.#settle();
+    if (this.#runningCount === 0 && !this.#isLoading) this.#settle();
   }
 
   async #yieldToEventLoop(): Promise<void> {
     this.#isYielding = true;
-    await this.#yielder.next();
+    await this.#timeSlicer.next();
     this.#isYielding = false;
     this.#startNext();
   }
@@ -305,7 +307,7 @@ class ShardRun<P> {
       this.#fail(error);
     }
     this.#parent.join(operation);
-    this.#running--;
+    this.#runningCount--;
     this.#startNext();
   }
 

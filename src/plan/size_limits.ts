@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { shortKey } from "../bytes/redact.ts";
+import { redactKey } from "../bytes/redact.ts";
 import type { ApiVersionName, KeyMode } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import type { Settings } from "../config/settings.ts";
@@ -12,7 +12,7 @@ import type { Settings } from "../config/settings.ts";
 export function assertKeySize(settings: Settings, key: Uint8Array, mode: KeyMode = "raw"): Uint8Array {
   const limit = maxKeyLength(settings, mode);
   if (key.length <= limit) return key;
-  const redactedKey = shortKey(key, settings.revealKeys);
+  const redactedKey = redactKey(key, settings.revealKeys);
   const reason = mode === "txn" ? ` is ${settings.maxKeyBytes}, which applies after key encoding` : "";
   throw new TikvError(
     "too-large",

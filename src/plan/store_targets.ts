@@ -3,7 +3,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import type { ActiveSpan, Tracing } from "../async/operation/tracing.ts";
 import { TikvError } from "../errors.ts";
-import { attributesOfServer } from "../observe/tracer.ts";
+import { serverAttributes } from "../observe/tracer.ts";
 import { isTiFlash, type PdStore } from "../pd/metadata/region.ts";
 import type { ApiCodecSelector } from "../rpc/commands/keyspace_codec.ts";
 import { encodeRegionContext } from "../rpc/commands/context.ts";
@@ -59,13 +59,13 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
           deadline: operation.deadline.within(attemptTimeoutMs),
           operation: operation.name,
           attempt: operation.attempts,
-          onSent: span === undefined ? undefined : () => span.mark("sent"),
+          onSent: span === undefined ? undefined : () => span.addEvent("sent"),
         });
       const { tracing } = operation;
       const callWithSpan = (tracer: Tracing): Promise<O> => {
         const attributes = {
           "rpc.method": command.name,
-          ...attributesOfServer(store.address),
+          ...serverAttributes(store.address),
           "tikv.store.id": `${store.id}`,
         };
         return tracer.run(command.name, { isClient: true, attributes, work: call });
@@ -74,7 +74,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
         const response = await (tracing === undefined ? call() : callWithSpan(tracing));
         return api.decodeResponse(command, response);
       } catch (error) {
-        const isUndetermined = operation.deadline.isAbortReason(error) || mayHaveApplied(error);
+        const isUndetermined = operation.deadline.isAbortReason(error) || mayHaveExecuted(error);
         if (command.isWrite && isUndetermined) operation.markUndetermined("in-flight");
         throw error;
       }
@@ -83,7 +83,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
 }
 
 /** True unless the error proves that the request was not executed. */
-function mayHaveApplied(error: unknown): boolean {
+function mayHaveExecuted(error: unknown): boolean {
   return !(typeof error === "object" && error !== null && "isMaybeExecuted" in error &&
     error.isMaybeExecuted === false);
 }

@@ -20,7 +20,7 @@ import { encodeCursor } from "./cursor.ts";
 import {
   checkScanOptions,
   remainingRange,
-  type SCAN_OPTIONS,
+  type SCAN_OPTIONS_SCHEMA,
   type ScanOptions,
   type ScanRequest,
 } from "./scan_options.ts";
@@ -29,14 +29,14 @@ import { collect, mapEach, type PageTiming, ScanResult } from "./scan_result.ts"
 /** The non-empty pages of a scan. */
 export interface Pages<E = Entry> {
   /** Must not be called before the previous call has settled. */
-  next(...none: [] | [undefined]): Promise<IteratorResult<readonly E[], void>>;
+  next(...args: [] | [undefined]): Promise<IteratorResult<readonly E[], void>>;
   /** Ends the scan, and waits for the read in flight. */
   return(value?: undefined): Promise<IteratorResult<readonly E[], void>>;
   [Symbol.asyncIterator](): Pages<E>;
 }
 
 /** Starts one pass over a scan's range, reading at most `limit` entries. */
-export type ScanPass = (limit: number, timing: PageTiming) => Pages;
+export type PageOpener = (limit: number, timing: PageTiming) => Pages;
 
 /**
  * A value, or a record that holds it with metadata. Accepting both lets a source return its maps without
@@ -58,7 +58,7 @@ export interface ByteSource {
    * The schema of the source's scan options; defaults to `SCAN_OPTIONS`. The parsed options are passed in the
    * `ScanRequest`.
    */
-  readonly scanOptions?: Pick<typeof SCAN_OPTIONS, "read">;
+  readonly scanOptions?: Pick<typeof SCAN_OPTIONS_SCHEMA, "read">;
   get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<ReadValue | undefined>;
   /** Returns a new map, in the order of the keys. The source decides whether to encode them in time slices. */
   batchGet<T>(
@@ -67,7 +67,7 @@ export interface ByteSource {
     options: CallOptions | undefined,
   ): Promise<KeyMap<ReadValue | undefined>>;
   /** Prepares a scan without sending a request. Called when the `ScanResult` is created. */
-  scan(request: ScanRequest): ScanPass;
+  scan(request: ScanRequest): PageOpener;
   /** Resolves with `undefined` if the stores cannot count for this source; the reader then scans the keys. */
   count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined>;
   /** Wraps each call that the user awaits, including its encoding and decoding. */
@@ -75,7 +75,7 @@ export interface ByteSource {
 }
 
 /** Returns the operation names for a kind of view, such as `"raw.get"` for `"raw"`. */
-export function readNamesOf(kind: string): ReadNames {
+export function createReadNames(kind: string): ReadNames {
   return {
     get: `${kind}.get`,
     has: `${kind}.has`,
@@ -103,7 +103,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const name = this.#source.names.get;
     return this.#call(name, async () => {
       const result = await this.#source.get(this.#coding.encodeKeyPooled(key), name, options);
-      return result === undefined ? undefined : this.#coding.decodeValueOf(bytesOf(result), key);
+      return result === undefined ? undefined : this.#coding.decodeValueOf(valueBytes(result), key);
     });
   }
 
@@ -126,7 +126,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       );
       return await coding.decodeMap(
         result,
-        (value, key) => coding.decodeValue(bytesOf(value), key),
+        (value, key) => coding.decodeValue(valueBytes(value), key),
         source.clock,
       );
     });
@@ -173,16 +173,16 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const name = isKeysOnly ? source.names.scanKeys : source.names.scan;
     const scanOptions = checkScanOptions(options, source.scanOptions);
     const { remaining, scope } = remainingRange(this.#coding, range, scanOptions);
-    const pass = source.scan({ ...scanOptions, name, range: remaining, isKeysOnly });
+    const openPages = source.scan({ ...scanOptions, name, range: remaining, isKeysOnly });
     const { limit } = scanOptions;
-    return new ScanResult((timing) => mapEach(pass(limit, timing), decode), {
+    return new ScanResult((timing) => mapEach(openPages(limit, timing), decode), {
       run: (work) => this.#call(name, work),
-      readAll: () => collect(pass(limit, "on-demand"), decode),
+      readAll: () => collect(openPages(limit, "on-demand"), decode),
       readPage: async () => {
         if (limit === Infinity) throw new TypeError('Cannot read one page: expected a scan with a "limit"');
         const entries: Entry[] = [];
         // Read one extra entry to detect whether there is another page.
-        for await (const page of pass(limit + 1, "on-demand")) entries.push(...page);
+        for await (const page of openPages(limit + 1, "on-demand")) entries.push(...page);
         const last = entries.length > limit ? entries[limit - 1] : undefined;
         const cursor = last && encodeCursor(scope, this.#coding.stripPrefix(last.key));
         return { items: [...decode(entries.slice(0, limit))], cursor };
@@ -209,6 +209,6 @@ export function prefixOfView(view: object): Uint8Array {
   return (view as { readonly [PREFIX]?: Uint8Array })[PREFIX] ?? EMPTY;
 }
 
-function bytesOf(result: ReadValue): Uint8Array {
+function valueBytes(result: ReadValue): Uint8Array {
   return ArrayBuffer.isView(result) ? result : result.value;
 }

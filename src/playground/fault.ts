@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../config/checks.ts";
+import { checkNames, optionNames } from "../config/checks.ts";
 import type { FaultEffect, FaultTarget, RegionErrorInit } from "./faults.ts";
 
 const GRPC_NOT_FOUND = 5;
@@ -220,8 +220,8 @@ function isExecuted(options: FaultExecution): boolean | undefined {
   return options.isExecuted;
 }
 
-const EXECUTION_NAMES = namesOf<FaultExecution>({ isExecuted: true });
-const BUSY_NAMES = namesOf<NonNullable<Parameters<typeof fault.serverIsBusy>[0]>>({
+const EXECUTION_NAMES = optionNames<FaultExecution>({ isExecuted: true });
+const BUSY_NAMES = optionNames<NonNullable<Parameters<typeof fault.serverIsBusy>[0]>>({
   reason: true,
   estimatedWaitMs: true,
   backoffMs: true,

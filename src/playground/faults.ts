@@ -7,7 +7,7 @@ import type { ErrorSchema } from "../../gen/errorpb_pb.ts";
 import type { Random } from "../async/time/clock.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
-import { checkNames, namesOf } from "../config/checks.ts";
+import { checkNames, optionNames } from "../config/checks.ts";
 
 /** A region error (`errorpb.Error`). */
 export type RegionErrorInit = MessageInitShape<typeof ErrorSchema>;
@@ -197,7 +197,7 @@ function isSameKey(ruleKey: Uint8Array, requestKey: Uint8Array): boolean {
   return equalBytes(ruleKey, requestKey) || equalBytes(ruleKey, requestKey.subarray(KEYSPACE_PREFIX_BYTES));
 }
 
-const MATCH_NAMES = namesOf<FaultMatch>({
+const MATCH_NAMES = optionNames<FaultMatch>({
   method: true,
   storeId: true,
   member: true,

@@ -8,7 +8,7 @@ import {
   checkFunction,
   checkNames,
   checkString,
-  namesOf,
+  optionNames,
 } from "../config/checks.ts";
 import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
@@ -350,9 +350,12 @@ function oneOf<T extends string>(name: string, value: T, allowed: readonly T[]):
   );
 }
 
-export const KEY_OPTION_NAMES: ReadonlySet<string> = namesOf<KeyOptions>({ isEncoded: true, keyspace: true });
+export const KEY_OPTION_NAMES: ReadonlySet<string> = optionNames<KeyOptions>({
+  isEncoded: true,
+  keyspace: true,
+});
 
-const OPTION_NAMES = namesOf<PlaygroundOptions>({
+const OPTION_NAMES = optionNames<PlaygroundOptions>({
   dataDir: true,
   onStorageError: true,
   stores: true,
@@ -380,13 +383,13 @@ const OPTION_NAMES = namesOf<PlaygroundOptions>({
   version: true,
   storeVersion: true,
 });
-const PORT_NAMES = namesOf<PlaygroundPorts>({
+const PORT_NAMES = optionNames<PlaygroundPorts>({
   pdPort: true,
   storePort: true,
   host: true,
   advertiseHost: true,
   tls: true,
 });
-const TLS_NAMES = namesOf<PlaygroundTls>({ cert: true, key: true, ca: true });
-const SERVICE_NAMES = namesOf<PlaygroundServices>({ tso: true, resourceManagers: true, routers: true });
-const LIMIT_NAMES = namesOf<ClusterLimits>({ maxKeyBytes: true, maxEntryBytes: true });
+const TLS_NAMES = optionNames<PlaygroundTls>({ cert: true, key: true, ca: true });
+const SERVICE_NAMES = optionNames<PlaygroundServices>({ tso: true, resourceManagers: true, routers: true });
+const LIMIT_NAMES = optionNames<ClusterLimits>({ maxKeyBytes: true, maxEntryBytes: true });

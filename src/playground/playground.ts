@@ -3,7 +3,7 @@
 import { loadModule } from "../async/time/clock.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
-import { checkNames, namesOf } from "../config/checks.ts";
+import { checkNames, optionNames } from "../config/checks.ts";
 import { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Service } from "../rpc/server.ts";
 import type { Persistence } from "./disk/persistence.ts";
@@ -542,18 +542,18 @@ export class Playground implements AsyncDisposable {
   }
 }
 
-const STOP_NAMES = namesOf<NonNullable<Parameters<Playground["stopStore"]>[1]>>({
+const STOP_NAMES = optionNames<NonNullable<Parameters<Playground["stopStore"]>[1]>>({
   electsLeaders: true,
   isReportedDown: true,
 });
-const STORE_NAMES = namesOf<NonNullable<Parameters<Playground["addStore"]>[0]>>({
+const STORE_NAMES = optionNames<NonNullable<Parameters<Playground["addStore"]>[0]>>({
   isEmpty: true,
   labels: true,
 });
-const ELECTION_NAMES = namesOf<NonNullable<Parameters<Playground["transferPdLeader"]>[1]>>({
+const ELECTION_NAMES = optionNames<NonNullable<Parameters<Playground["transferPdLeader"]>[1]>>({
   electionMs: true,
 });
-const KEYSPACE_NAMES = namesOf<NonNullable<Parameters<Playground["createKeyspace"]>[1]>>({
+const KEYSPACE_NAMES = optionNames<NonNullable<Parameters<Playground["createKeyspace"]>[1]>>({
   id: true,
   config: true,
 });

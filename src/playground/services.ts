@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../config/checks.ts";
+import { checkNames, optionNames } from "../config/checks.ts";
 import type { Nodes } from "./nodes.ts";
 import type { Cluster } from "./state/cluster.ts";
 import type { KeyspaceGroup, ServiceServer } from "./state/services.ts";
@@ -120,5 +120,5 @@ function checkElectionOptions(options: ElectionOptions): ElectionOptions {
   return options;
 }
 
-const ELECTION_NAMES = namesOf<ElectionOptions>({ electionMs: true });
-const MERGE_NAMES = namesOf<NonNullable<Parameters<ServiceControl["mergeGroup"]>[1]>>({ mergeMs: true });
+const ELECTION_NAMES = optionNames<ElectionOptions>({ electionMs: true });
+const MERGE_NAMES = optionNames<NonNullable<Parameters<ServiceControl["mergeGroup"]>[1]>>({ mergeMs: true });

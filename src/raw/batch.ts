@@ -4,7 +4,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
-import { YOUNG } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/young_array.ts";
 import { sendItems } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { type RawScope, writeCommandsOf } from "./scope.ts";
@@ -27,7 +27,7 @@ export async function getValues(
   const { routing } = scope.session;
   const values = new KeyMap<Uint8Array | undefined>().reserve(keys.length);
   await sendItems(routing, {
-    ...YOUNG,
+    ...NO_PRETENURE,
     items: keys,
     keyOf: identity,
     filter: (key) => values.add(key, undefined),
@@ -36,7 +36,7 @@ export async function getValues(
       const body = { keys: items, cf: scope.columnFamily };
       return routing.sender.request(COMMANDS.RawBatchGet, body);
     },
-    take: ({ pairs }) => {
+    onResponse: ({ pairs }) => {
       for (const { key, value, error } of pairs) {
         // Throw on a pair error. client-go instead treats it as a missing key.
         assertNoPairError("RawBatchGet", error);
@@ -72,7 +72,7 @@ export async function putValues(
         ttls: items.map((entry) => entry.ttl),
         forCas: scope.isAtomic,
       }),
-    take: ({ error }) => assertNoError("RawBatchPut", error),
+    onResponse: ({ error }) => assertNoError("RawBatchPut", error),
   }, operation);
 }
 
@@ -94,7 +94,7 @@ export async function deleteKeys(
         cf: scope.columnFamily,
         forCas: scope.isAtomic,
       }),
-    take: ({ error }) => assertNoError("RawBatchDelete", error),
+    onResponse: ({ error }) => assertNoError("RawBatchDelete", error),
   }, operation);
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkCallOptions, checkNumber, namesOf } from "../config/checks.ts";
+import { checkCallOptions, checkNumber, optionNames } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { type CheckedScan, checkScanOptions, MAX_PAGE_LIMIT } from "../plan/scan_options.ts";
 import type { CallOptions } from "../types.ts";
@@ -49,7 +49,7 @@ export function checkBatchScanOptions(options: BatchScanOptions): CheckedScan {
 
 const TTL_RULE = { min: 0, max: Number.MAX_SAFE_INTEGER, isWhole: true };
 
-const PUT_NAMES = namesOf<PutOptions>({ signal: true, timeoutMs: true, ttlSeconds: true });
+const PUT_NAMES = optionNames<PutOptions>({ signal: true, timeoutMs: true, ttlSeconds: true });
 const BATCH_SCAN_SCHEMA = schema.object<BatchScanOptions, schema.Call>({
   ...schema.CALL,
   eachLimit: schema.integer(1, MAX_PAGE_LIMIT).required(),

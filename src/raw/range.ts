@@ -3,9 +3,9 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
-import { withJson } from "../bytes/json_form.ts";
+import { attachToJson } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
-import { copyTree } from "../bytes/ownership.ts";
+import { deepCopy } from "../bytes/ownership.ts";
 import { type Routing, sendRange } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
 import { runShards, shardRange } from "../plan/shard.ts";
@@ -28,7 +28,7 @@ export async function deleteRange(scope: RawScope, range: KeyRange, operation: O
         endKey: end,
         cf: scope.columnFamily ?? "",
       }),
-    take: ({ error }) => assertNoError("RawDeleteRange", error),
+    onResponse: ({ error }) => assertNoError("RawDeleteRange", error),
   }, operation);
 }
 
@@ -58,20 +58,26 @@ export async function computeChecksum(
   const { routing } = scope.session;
   await sendRange(routing, {
     range,
-    isByBucket: true,
+    byBuckets: true,
     request: ({ start, end }) =>
       routing.sender.request(COMMANDS.RawChecksum, {
         algorithm: 0,
         ranges: [{ startKey: start, endKey: end }],
       }),
-    take: (response) => {
+    onResponse: (response) => {
       assertNoError("RawChecksum", response.error);
       checksum ^= response.checksum;
       totalKeys += response.totalKvs;
       totalBytes += response.totalBytes;
     },
   }, operation);
-  return withJson({ checksum, keys: Number(totalKeys), bytes: Number(totalBytes), totalKeys, totalBytes });
+  return attachToJson({
+    checksum,
+    keys: Number(totalKeys),
+    bytes: Number(totalBytes),
+    totalKeys,
+    totalBytes,
+  });
 }
 
 export interface PluginRequest {
@@ -107,7 +113,7 @@ export async function callPlugin(
     const response = await sender.send(shard.region, request, batchOperation);
     if (response === STALE) return await groupByRegion(shard.ranges, routing, batchOperation);
     assertNoError("RawCoprocessor", response.error);
-    responses.push(copyTree({ ranges: shard.ranges, data: response.data }));
+    responses.push(deepCopy({ ranges: shard.ranges, data: response.data }));
     return undefined;
   }, { operation, concurrency });
   return responses.sort((a, b) => compareBytes(startOf(a), startOf(b)));

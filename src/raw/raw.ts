@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type KeyRange } from "../bytes/key_range.ts";
-import { copyTree } from "../bytes/ownership.ts";
-import { type KeyInput, nameOf } from "../bytes/utf8.ts";
+import { deepCopy } from "../bytes/ownership.ts";
+import { describeType, type KeyInput } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   type ByteKeys,
@@ -18,7 +18,7 @@ import {
 } from "../codec/coding.ts";
 import { addToCounter, type Changed, type CountOf, resolveDelta } from "../codec/counter.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
-import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
+import { checkCallOptions, checkNames, optionNames } from "../config/checks.ts";
 import { kindOf } from "../errors.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
@@ -74,7 +74,7 @@ class NonAtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> exten
     for (const text of [plugin, request.version]) {
       if (typeof text !== "string") {
         throw new TypeError(
-          `Cannot use ${nameOf(text)} as the name or version of a plugin: expected a string`,
+          `Cannot use ${describeType(text)} as the name or version of a plugin: expected a string`,
         );
       }
     }
@@ -83,9 +83,9 @@ class NonAtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> exten
       checkIterable(request.ranges, "ranges"),
       (range) => this.#coding.encodeRange(range),
     );
-    const dataCopy = copyTree(data);
+    const dataCopy = deepCopy(data);
     const encodePayload = (regionRanges: readonly KeyRange[]): Uint8Array =>
-      typeof dataCopy === "function" ? copyTree(dataCopy(copyTree(regionRanges))) : dataCopy;
+      typeof dataCopy === "function" ? deepCopy(dataCopy(deepCopy(regionRanges))) : dataCopy;
     return await runCall(this.#scope, "raw.coprocessor", {
       options,
       work: (operation) => callPlugin(this.#scope, { plugin, version, ranges, encodePayload }, operation),
@@ -137,7 +137,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   ): Promise<ValueOut<V> | undefined> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
     if (typeof change !== "function") {
-      throw new TypeError(`Cannot use ${nameOf(change)} as the update callback: expected a function`);
+      throw new TypeError(`Cannot use ${describeType(change)} as the update callback: expected a function`);
     }
     return await this.#update("raw.update", { key, ttl, change }, options);
   }
@@ -253,5 +253,5 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
 }
 
 const MAX_PUT_ATTEMPTS = 3;
-const PLUGIN_NAMES = namesOf<CoprocessorRequest<never>>({ version: true, ranges: true, data: true });
-const SWAP_NAMES = namesOf<Swap<never>>({ expect: true, value: true, ttlSeconds: true });
+const PLUGIN_NAMES = optionNames<CoprocessorRequest<never>>({ version: true, ranges: true, data: true });
+const SWAP_NAMES = optionNames<Swap<never>>({ expect: true, value: true, ttlSeconds: true });

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation/operation.ts";
-import { shortKey } from "../bytes/redact.ts";
+import { redactKey } from "../bytes/redact.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { assertKeySize, maxValueLength } from "../plan/size_limits.ts";
 import { withDefaultResourceGroup } from "../plan/resource_group.ts";
-import { admittedSession, narrowDefaults, runOperation } from "../observe/lifecycle.ts";
+import { admittedSession, mergeCallOptions, runOperation } from "../observe/lifecycle.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
 import { checkTtl } from "./options.ts";
@@ -55,7 +55,7 @@ export function deriveScope(scope: RawScope, options: ViewOptions): RawScope {
   return {
     ...scope,
     session: resourceGroup === undefined ? scope.session : withResourceGroup(scope.session, resourceGroup),
-    defaults: narrowDefaults(scope.defaults, options),
+    defaults: mergeCallOptions(scope.defaults, options),
     columnFamily: columnFamily ?? scope.columnFamily,
     ttl: checkTtl(options.ttlSeconds, scope.ttl),
   };
@@ -98,7 +98,7 @@ export function assertEntrySize(scope: RawScope, key: Uint8Array, value: Uint8Ar
   const reason = size > maxEntryBytes
     ? `${maxEntryBytes} ("maxEntryBytes")`
     : `${limit} ("maxEntryBytes" less TiKV's overhead)`;
-  const redactedKey = shortKey(key, revealKeys);
+  const redactedKey = redactKey(key, revealKeys);
   throw new TikvError(
     "too-large",
     `Cannot write key ${redactedKey}: it has ${size} bytes with its value, the limit is ${reason}`,

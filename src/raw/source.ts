@@ -9,15 +9,15 @@ import { checkCallOptions } from "../config/checks.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
 import { runShards } from "../plan/shard.ts";
 import {
-  entriesOf,
+  createNestedScanContext,
+  createScanContext,
   type LoadPage,
-  pageCallsInOperation,
-  pageCallsOf,
   requestBounds,
   scanPages,
+  toEntries,
 } from "../plan/scan.ts";
 import type { ScanRequest } from "../plan/scan_options.ts";
-import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../plan/typed_reader.ts";
+import { type ByteSource, createReadNames, type PageOpener, type ReadNames } from "../plan/typed_reader.ts";
 import { STALE } from "../region/send.ts";
 import { SCAN_RAW_ENTRIES } from "../rpc/commands/entry_scans.ts";
 import type { CallOptions, Entry } from "../types.ts";
@@ -63,14 +63,14 @@ export class RawSource implements ByteSource {
     });
   }
 
-  scan(scan: ScanRequest): ScanPass {
+  scan(scan: ScanRequest): PageOpener {
     const scope = scanScope(this.#scope);
     return (limit, timing) => {
       const start = { name: scan.name, options: scan, defaults: scope.defaults };
       return scanPages(
         { ...scan, limit },
         pageLoader(scope, scan),
-        pageCallsOf(scope.session, start, timing),
+        createScanContext(scope.session, start, timing),
       );
     };
   }
@@ -96,7 +96,7 @@ export async function scanRanges(
 ): Promise<Entry[][]> {
   const shards = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
   await runShards(shards, async ({ scan, entries }, rangeOperation) => {
-    const calls = pageCallsInOperation(scope.session, rangeOperation);
+    const calls = createNestedScanContext(scope.session, rangeOperation);
     for await (const page of scanPages(scan, pageLoader(scope, scan), calls)) entries.push(...page);
     return undefined;
   }, { operation, concurrency: scope.session.routing.concurrency });
@@ -116,8 +116,8 @@ function pageLoader({ session, columnFamily }: RawScope, scan: ScanRequest): Loa
     const response = await sender.send(page.region, request, operation);
     if (response === STALE) return STALE;
     assertNoPairError("RawScan", response.kvs.find(({ error }) => error !== undefined)?.error);
-    return entriesOf(response.kvs, settings);
+    return toEntries(response.kvs, settings);
   };
 }
 
-const NAMES = readNamesOf("raw");
+const NAMES = createReadNames("raw");

@@ -7,7 +7,7 @@
 // After a failed attempt, the request retries the `same` replica, tries the `next-replica` (see
 // `SelectorState`), must `relocate` (returns `STALE`), or fails:
 // - A region error selects a row of `REGION_ERRORS`, which gives the cache update, backoff and next step.
-// - A send error triggers a liveness probe and a backoff, unless it is fatal (`actionOfFailure()`). An
+// - A send error triggers a liveness probe and a backoff, unless it is fatal (`classifySendError()`). An
 //   unreachable store's epoch is incremented, so that every region skips it. A transactional read that timed
 //   out tries another replica immediately.
 // - When no replica is left, `STALE` is returned, and the region is reloaded unless a read merely timed out.
@@ -48,7 +48,7 @@ import { type Region, unavailableReason } from "./cache/region.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
 import {
   classify,
-  fieldOf,
+  errorFieldName,
   REGION_ERRORS,
   type RegionErrorContext,
   type RegionErrorName,
@@ -56,7 +56,7 @@ import {
 import { ReplicaSelector, type ReplicaTarget } from "./replica/selector.ts";
 import { type RegionRequest, sendAttempt, type SenderOptions } from "./request.ts";
 import { STALE, type Stale } from "./stale.ts";
-import { actionOfFailure, isCancelledByPeer } from "./failure/send_error.ts";
+import { classifySendError, isCancelledByPeer } from "./failure/send_error.ts";
 
 /** The result of an attempt: a response, which may carry a region error, or a send error. */
 export type AttemptOutcome<O> = { readonly response: O } | { readonly error: unknown };
@@ -74,7 +74,7 @@ interface RetryDecision {
   readonly next: "same" | "next-replica" | "relocate";
   readonly cause: unknown;
   /** A backoff was already taken, so the same replica may be retried immediately. */
-  readonly hasWaited: boolean;
+  readonly backedOff: boolean;
   /** The cache already has the new regions, so the lookup needs no backoff. */
   readonly hasRegions: boolean;
 }
@@ -85,7 +85,7 @@ export class RegionCall<I, O> {
   readonly #args: RegionCallArgs<I, O>;
   readonly #selector: ReplicaSelector;
   // Set after RegionNotFound from a follower: the leader is still tried, although the region is invalidated.
-  #mayUseInvalid = false;
+  #allowsInvalidRegion = false;
   #immediateRetries = 0;
   #attempts = 0;
 
@@ -106,7 +106,7 @@ export class RegionCall<I, O> {
   }
 
   /** Continues after the fast path's first attempt on the leader. */
-  async runAfter(outcome: AttemptOutcome<O>): Promise<O | Stale> {
+  async resume(outcome: AttemptOutcome<O>): Promise<O | Stale> {
     this.#attempts = 1;
     const target = this.#selector.adopt();
     const response = this.#accept(target, outcome);
@@ -126,7 +126,7 @@ export class RegionCall<I, O> {
     const { region, operation } = this.#args;
     for (;;) {
       // A concurrent request may have invalidated the region.
-      if (decision?.next === "relocate" || (!region.isValid && !this.#mayUseInvalid)) {
+      if (decision?.next === "relocate" || (!region.isValid && !this.#allowsInvalidRegion)) {
         return await this.#returnStale(decision);
       }
       const target = decision?.next === "same" && lastTarget !== undefined
@@ -157,12 +157,12 @@ export class RegionCall<I, O> {
   ): Promise<void> {
     const { replica } = target;
     const { pending } = replica;
-    this.#immediateRetries = decision?.hasWaited === true ? 0 : this.#immediateRetries + 1;
+    this.#immediateRetries = decision?.backedOff === true ? 0 : this.#immediateRetries + 1;
     if (pending !== undefined) {
       replica.pending = undefined;
       await this.#backOff(pending.backoff, pending.cause);
     } else if (
-      decision?.hasWaited === false &&
+      decision?.backedOff === false &&
       (lastTarget?.replica === replica || this.#immediateRetries > MAX_IMMEDIATE_RETRIES)
     ) {
       await this.#backOff("regionScheduling", decision.cause);
@@ -236,7 +236,7 @@ export class RegionCall<I, O> {
   async #onFailure(target: ReplicaTarget, outcome: AttemptOutcome<O>): Promise<RetryDecision> {
     const durationMs = this.#elapsedSinceSendMs();
     target.replica.attemptedMs += durationMs;
-    this.#args.operation.noteFailure({
+    this.#args.operation.addFailure({
       method: this.#args.request.command.name,
       address: target.replica.peer.store.address,
       storeId: target.replica.peer.storeId,
@@ -271,7 +271,7 @@ export class RegionCall<I, O> {
     if (TikvError.is(error) && error.kind === "cluster-mismatch") {
       return await this.#onClusterMismatch(target, error);
     }
-    if (actionOfFailure(error) === "fatal") throw error;
+    if (classifySendError(error) === "fatal") throw error;
     if (isCancelledByPeer(error) && error.connection !== undefined) {
       this.#options.client.closeAddress(error.connection.address, error.connection.version);
     }
@@ -283,7 +283,7 @@ export class RegionCall<I, O> {
         reason: "deadlineExceeded",
         next: "next-replica",
         cause: error,
-        hasWaited: false,
+        backedOff: false,
         hasRegions: false,
       };
     }
@@ -299,7 +299,7 @@ export class RegionCall<I, O> {
       reason: "tikvRPC",
       next: "next-replica",
       cause: error,
-      hasWaited: !defersBackoff,
+      backedOff: !defersBackoff,
       hasRegions: false,
     };
   }
@@ -314,7 +314,7 @@ export class RegionCall<I, O> {
     client.closeAddress(address);
     regions.invalidate(region, "store-not-found");
     this.#emitRetry("storeNotMatch", target);
-    return { reason: "storeNotMatch", next: "relocate", cause, hasWaited: false, hasRegions: false };
+    return { reason: "storeNotMatch", next: "relocate", cause, backedOff: false, hasRegions: false };
   }
 
   async #probe({ replica, proxy }: ReplicaTarget): Promise<void> {
@@ -328,12 +328,12 @@ export class RegionCall<I, O> {
 
   async #onRegionError(target: ReplicaTarget, error: RegionError): Promise<RetryDecision> {
     const { region, operation } = this.#args;
-    const name = classify(error, this.#errorContextOf(target, error));
+    const name = classify(error, this.#buildErrorContext(target, error));
     const rule = REGION_ERRORS[name];
-    this.#emitRegionError(target, fieldOf(error, name));
-    const cause = this.#errorOf(name, target, error);
+    this.#emitRegionError(target, errorFieldName(error, name));
+    const cause = this.#toError(name, target, error);
     if (rule.invalidates !== undefined) this.#options.regions.invalidate(region, rule.invalidates);
-    if (rule.effect === "leader-once") this.#mayUseInvalid = true;
+    if (rule.effect === "leader-once") this.#allowsInvalidRegion = true;
     const { replica, proxy } = target;
     await applyEffect(rule.effect, this.#options, {
       region,
@@ -344,11 +344,11 @@ export class RegionCall<I, O> {
       selector: this.#selector,
     });
     const { command } = this.#args.request;
-    const { mayBeCommitted } = rule;
-    if (mayBeCommitted !== undefined && command.isWrite) {
+    const { commitRisk } = rule;
+    if (commitRisk !== undefined && command.isWrite) {
       const elapsedMs = this.#elapsedSinceSendMs();
       const context = this.#context(target);
-      onUndeterminedProposal({ command, mayBeCommitted, elapsedMs, cause, context }, operation);
+      onUndeterminedProposal({ command, commitRisk, elapsedMs, cause, context }, operation);
     }
     if (rule.next === "fatal") {
       if (rule.kind === "undetermined") operation.markUndetermined("in-flight");
@@ -356,24 +356,24 @@ export class RegionCall<I, O> {
     }
     // A replica read tries another replica instead of waiting out a transient error on this one.
     const switchesReplica = rule.next === "same" && this.#selector.readsReplicas;
-    let hasWaited = false;
+    let backedOff = false;
     if (rule.backoff !== undefined) {
       if ((rule.defers === true || switchesReplica) && this.#selector.hasAlternative()) {
         replica.pending = { backoff: rule.backoff, cause };
       } else {
         await this.#backOff(rule.backoff, cause, target);
-        hasWaited = true;
+        backedOff = true;
       }
     }
-    if (!hasWaited) this.#emitRetry(name, target);
+    if (!backedOff) this.#emitRetry(name, target);
     const next = switchesReplica ? "next-replica" : rule.next;
     // Skip the backoff only if the lookup can return a different region.
     const hasRegions = rule.hasRegions === true && !region.isValid &&
       !this.#options.regions.noteStaleEpoch(region);
-    return { reason: name, next, cause, hasWaited, hasRegions };
+    return { reason: name, next, cause, backedOff, hasRegions };
   }
 
-  #errorContextOf(target: ReplicaTarget, error: RegionError): RegionErrorContext {
+  #buildErrorContext(target: ReplicaTarget, error: RegionError): RegionErrorContext {
     const { region, request } = this.#args;
     return {
       isWrite: request.command.isWrite,
@@ -381,12 +381,12 @@ export class RegionCall<I, O> {
       isFollower: target.replica !== this.#selector.leader,
       hasBusyThreshold: target.busyThresholdMs > 0,
       isLeaderUntried: this.#selector.leader.attempts === 0,
-      hint: this.#hintOf(error),
+      hint: this.#classifyLeaderHint(error),
       epochs: compareEpochs(region, error),
     };
   }
 
-  #hintOf(error: RegionError): RegionErrorContext["hint"] {
+  #classifyLeaderHint(error: RegionError): RegionErrorContext["hint"] {
     const leader = error.notLeader?.leader;
     if (leader === undefined || leader.id === 0n) return "none";
     const { region } = this.#args;
@@ -457,7 +457,7 @@ export class RegionCall<I, O> {
     });
   }
 
-  #errorOf(name: RegionErrorName, target: ReplicaTarget, error: RegionError): TikvError {
+  #toError(name: RegionErrorName, target: ReplicaTarget, error: RegionError): TikvError {
     const { request, region } = this.#args;
     const { kind } = REGION_ERRORS[name];
     // Both the message and the fields may contain user keys.

@@ -26,11 +26,11 @@ import type { RegionCache } from "./cache/regions.ts";
 import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
 import type { StoreCache } from "./cache/stores.ts";
-import { attributesOfServer } from "../observe/tracer.ts";
+import { serverAttributes } from "../observe/tracer.ts";
 import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
-import { fieldOf } from "./failure/region_error.ts";
+import { errorFieldName } from "./failure/region_error.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
-import { storeTimeOf } from "./store_time.ts";
+import { toStoreSpan } from "./store_time.ts";
 
 export interface ServedRead {
   readonly isLeader: boolean;
@@ -150,12 +150,12 @@ export function attempt<I, O>(
   const now = clock.now();
   if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
   const firstTimeoutMs = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
-  const timeoutMs = firstTimeoutMs ?? timeoutOf(options, command);
+  const timeoutMs = firstTimeoutMs ?? attemptTimeoutMs(options, command);
   const attemptTimesOutFirst = now + timeoutMs < deadline.at;
   const body = request.encoded ??= encodeBody(request);
   const { requestTrace } = options.settings;
-  const fields = fieldsOf(request, region.leader === peer ? "leader" : "follower", kind);
-  const context = contextOf(options, {
+  const fields = buildContextFields(request, region.leader === peer ? "leader" : "follower", kind);
+  const context = encodeContext(options, {
     region,
     peer,
     fields: requestTrace === undefined ? fields : withTrace(fields, requestTrace(span?.traceId)),
@@ -194,7 +194,7 @@ export function attempt<I, O>(
     isStaleRead: kind === "stale",
     times: operation.times,
     records: request.records,
-    onSent: span === undefined ? undefined : () => span.mark("sent"),
+    onSent: span === undefined ? undefined : () => span.addEvent("sent"),
   });
   if (lateHandler === undefined) return response;
   return raceDeadline(response, {
@@ -238,7 +238,7 @@ function raceDeadline<O>(
 
 // Prefixes `request_source` with the read type. TiKV uses the prefix as a metric label, and the original
 // source to apply limits.
-function fieldsOf<I, O>(
+function buildContextFields<I, O>(
   request: RegionRequest<I, O>,
   role: "leader" | "follower",
   kind: ReadType,
@@ -274,7 +274,7 @@ interface ContextInput {
 }
 
 // Consecutive requests to a peer usually have the same context, so its encoding is cached.
-function contextOf(options: SenderOptions, input: ContextInput): Uint8Array {
+function encodeContext(options: SenderOptions, input: ContextInput): Uint8Array {
   const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs } = input;
   const bucketsVersion = region.buckets?.version;
   const cached = region.recent?.contexts.find(({ store }) => store === peer.store);
@@ -318,7 +318,10 @@ function contextOf(options: SenderOptions, input: ContextInput): Uint8Array {
   return encoded;
 }
 
-function timeoutOf({ settings }: SenderOptions, command: { readonly isLong?: boolean | undefined }): number {
+function attemptTimeoutMs(
+  { settings }: SenderOptions,
+  command: { readonly isLong?: boolean | undefined },
+): number {
   return command.isLong ? settings.longAttemptTimeoutMs : settings.attemptTimeoutMs;
 }
 
@@ -333,9 +336,9 @@ function sendTraced<I, O>(tracing: Tracing, options: SenderOptions, args: Region
   let syncFailure: { readonly error: unknown } | undefined;
   const response = tracing.run(request.command.name, {
     isClient: true,
-    attributes: { ...attributesOf(args), "tikv.attempt": operation.attempts + 1 },
+    attributes: { ...spanAttributes(args), "tikv.attempt": operation.attempts + 1 },
     work: (span) => {
-      if (span.isRecorded) request.records ??= [];
+      if (span.isSampled) request.records ??= [];
       try {
         return annotate(attempt(options, { ...args, span }), { options, args, span });
       } catch (error) {
@@ -350,10 +353,10 @@ function sendTraced<I, O>(tracing: Tracing, options: SenderOptions, args: Region
   throw (syncFailure as { readonly error: unknown }).error;
 }
 
-function attributesOf<I, O>({ region, peer, proxy, request }: RegionAttempt<I, O>): SpanAttributes {
+function spanAttributes<I, O>({ region, peer, proxy, request }: RegionAttempt<I, O>): SpanAttributes {
   return {
     "rpc.method": request.command.name,
-    ...attributesOfServer((proxy ?? peer).store.address),
+    ...serverAttributes((proxy ?? peer).store.address),
     // Strings, because a u64 may not fit a JavaScript number.
     "tikv.region.id": `${region.id}`,
     "tikv.store.id": `${peer.storeId}`,
@@ -370,11 +373,13 @@ async function annotate<I, O>(
   },
 ): Promise<O> {
   const reply = await response;
-  if (!span.isRecorded) return reply;
+  if (!span.isSampled) return reply;
   const regionError = regionErrorOf(reply, request.command);
-  if (regionError !== undefined) span.describe({ "tikv.region_error": fieldOf(regionError, "unknown") });
+  if (regionError !== undefined) {
+    span.setAttributes({ "tikv.region_error": errorFieldName(regionError, "unknown") });
+  }
   const details = execDetailsOf(findAttemptRecord(reply as MeasuredResponse, request.records));
-  const time = details && storeTimeOf(details, options.settings.environment.clock.now());
+  const time = details && toStoreSpan(details, options.settings.environment.clock.now());
   if (time !== undefined) span.add(time);
   return reply;
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation/operation.ts";
-import { copyTree } from "../bytes/ownership.ts";
-import { asBytes, nameOf } from "../bytes/utf8.ts";
+import { deepCopy } from "../bytes/ownership.ts";
+import { asBytes, describeType } from "../bytes/utf8.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
 import { clearUndeterminedOnResponse } from "./failure/undetermined.ts";
@@ -92,7 +92,7 @@ export class RegionSender {
 
   /** Continues after a `sendToLeader()` that failed or was not accepted. */
   retry<I, O>(args: RegionCallArgs<I, O>, outcome: AttemptOutcome<O>): Promise<O | Stale> {
-    return new RegionCall(this.#options, args).runAfter(outcome);
+    return new RegionCall(this.#options, args).resume(outcome);
   }
 
   /** Replaces the `resourceGroupTag` callback with its result for this request. */
@@ -101,10 +101,10 @@ export class RegionSender {
     const tagger = context?.resourceGroupTag;
     let tag: Uint8Array | undefined;
     try {
-      const result = typeof tagger === "function" ? copyTree(tagger(request)) : undefined;
+      const result = typeof tagger === "function" ? deepCopy(tagger(request)) : undefined;
       tag = asBytes(result);
       if (result !== tag && tag === undefined) {
-        throw new TypeError(`The callback returned ${nameOf(result)}: expected bytes`);
+        throw new TypeError(`The callback returned ${describeType(result)}: expected bytes`);
       }
     } catch (cause) {
       // The tag only affects statistics, so send the request untagged.

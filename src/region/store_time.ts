@@ -8,36 +8,36 @@ import type { FinishedSpan } from "../async/operation/tracing.ts";
  * times are inferred as in client-go: the root span ends when the response arrives, and child spans follow
  * each other.
  */
-export function storeTimeOf(
+export function toStoreSpan(
   { timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan, writeDetail: write }: ExecDetailsV2,
   respondedAt: number,
 ): FinishedSpan | undefined {
-  const waitMs = ns === undefined ? Number(ms?.waitWallTimeMs ?? 0n) : msOf(ns.waitWallTimeNs);
-  const readMs = ns === undefined ? Number(ms?.processWallTimeMs ?? 0n) : msOf(ns.processWallTimeNs);
+  const waitMs = ns === undefined ? Number(ms?.waitWallTimeMs ?? 0n) : nanosToMs(ns.waitWallTimeNs);
+  const readMs = ns === undefined ? Number(ms?.processWallTimeMs ?? 0n) : nanosToMs(ns.processWallTimeNs);
   const parts: readonly StorePhase[] = [
     {
       name: "tikv.Wait",
       ms: waitMs,
-      parts: [{ name: "tikv.GetSnapshot", ms: msOf(scan?.getSnapshotNanos) }],
+      parts: [{ name: "tikv.GetSnapshot", ms: nanosToMs(scan?.getSnapshotNanos) }],
     },
-    { name: "tikv.LatchWait", ms: msOf(write?.latchWaitNanos) },
+    { name: "tikv.LatchWait", ms: nanosToMs(write?.latchWaitNanos) },
     {
       name: "tikv.Process",
       // Writes report their processing time in `WriteDetail`.
-      ms: Math.max(readMs, msOf(write?.processNanos)),
+      ms: Math.max(readMs, nanosToMs(write?.processNanos)),
       parts: write === undefined
-        ? [{ name: "tikv.RocksDBBlockRead", ms: msOf(scan?.rocksdbBlockReadNanos) }]
+        ? [{ name: "tikv.RocksDBBlockRead", ms: nanosToMs(scan?.rocksdbBlockReadNanos) }]
         : [],
     },
-    { name: "tikv.Suspend", ms: msOf(ns?.processSuspendWallTimeNs) },
-    { name: "tikv.LockWait", ms: msOf(write?.pessimisticLockWaitNanos) },
-    { name: "tikv.Throttle", ms: msOf(write?.throttleNanos) },
-    ...write === undefined ? [] : [writeTimeOf(write)],
+    { name: "tikv.Suspend", ms: nanosToMs(ns?.processSuspendWallTimeNs) },
+    { name: "tikv.LockWait", ms: nanosToMs(write?.pessimisticLockWaitNanos) },
+    { name: "tikv.Throttle", ms: nanosToMs(write?.throttleNanos) },
+    ...write === undefined ? [] : [toWritePhase(write)],
   ];
-  const reportedMs = msOf(ns?.totalRpcWallTimeNs ?? ms?.totalRpcWallTimeNs);
-  const totalMs = Math.max(reportedMs, durationOf(parts));
+  const reportedMs = nanosToMs(ns?.totalRpcWallTimeNs ?? ms?.totalRpcWallTimeNs);
+  const totalMs = Math.max(reportedMs, totalDurationMs(parts));
   if (totalMs === 0) return undefined;
-  return spanOf({ name: "tikv.RPC", ms: totalMs, parts }, respondedAt - totalMs);
+  return toSpan({ name: "tikv.RPC", ms: totalMs, parts }, respondedAt - totalMs);
 }
 
 interface StorePhase {
@@ -50,33 +50,33 @@ interface StorePhase {
 }
 
 /** The time from proposing a write until it is applied (`WriteDetail` in kvproto). */
-function writeTimeOf(write: WriteDetail): StorePhase {
+function toWritePhase(write: WriteDetail): StorePhase {
   return {
     name: "tikv.AsyncWrite",
     parts: [
-      { name: "tikv.StoreBatchWait", ms: msOf(write.storeBatchWaitNanos) },
-      { name: "tikv.ProposeSendWait", ms: msOf(write.proposeSendWaitNanos) },
+      { name: "tikv.StoreBatchWait", ms: nanosToMs(write.storeBatchWaitNanos) },
+      { name: "tikv.ProposeSendWait", ms: nanosToMs(write.proposeSendWaitNanos) },
       {
         name: "tikv.PersistLog",
-        ms: msOf(write.persistLogNanos),
+        ms: nanosToMs(write.persistLogNanos),
         // Replication (CommitLog) overlaps the local write.
         overlaps: true,
         parts: [
-          { name: "tikv.RaftDBWriteWait", ms: msOf(write.raftDbWriteLeaderWaitNanos) },
-          { name: "tikv.RaftDBWriteWAL", ms: msOf(write.raftDbSyncLogNanos) },
-          { name: "tikv.RaftDBWriteMemtable", ms: msOf(write.raftDbWriteMemtableNanos) },
+          { name: "tikv.RaftDBWriteWait", ms: nanosToMs(write.raftDbWriteLeaderWaitNanos) },
+          { name: "tikv.RaftDBWriteWAL", ms: nanosToMs(write.raftDbSyncLogNanos) },
+          { name: "tikv.RaftDBWriteMemtable", ms: nanosToMs(write.raftDbWriteMemtableNanos) },
         ],
       },
-      { name: "tikv.CommitLog", ms: msOf(write.commitLogNanos) },
-      { name: "tikv.ApplyBatchWait", ms: msOf(write.applyBatchWaitNanos) },
+      { name: "tikv.CommitLog", ms: nanosToMs(write.commitLogNanos) },
+      { name: "tikv.ApplyBatchWait", ms: nanosToMs(write.applyBatchWaitNanos) },
       {
         name: "tikv.ApplyLog",
-        ms: msOf(write.applyLogNanos),
+        ms: nanosToMs(write.applyLogNanos),
         parts: [
-          { name: "tikv.ApplyMutexLock", ms: msOf(write.applyMutexLockNanos) },
-          { name: "tikv.ApplyWriteLeaderWait", ms: msOf(write.applyWriteLeaderWaitNanos) },
-          { name: "tikv.ApplyWriteWAL", ms: msOf(write.applyWriteWalNanos) },
-          { name: "tikv.ApplyWriteMemtable", ms: msOf(write.applyWriteMemtableNanos) },
+          { name: "tikv.ApplyMutexLock", ms: nanosToMs(write.applyMutexLockNanos) },
+          { name: "tikv.ApplyWriteLeaderWait", ms: nanosToMs(write.applyWriteLeaderWaitNanos) },
+          { name: "tikv.ApplyWriteWAL", ms: nanosToMs(write.applyWriteWalNanos) },
+          { name: "tikv.ApplyWriteMemtable", ms: nanosToMs(write.applyWriteMemtableNanos) },
         ],
       },
     ],
@@ -84,35 +84,35 @@ function writeTimeOf(write: WriteDetail): StorePhase {
 }
 
 function phaseDurationMs({ ms, parts = [] }: StorePhase): number {
-  return ms ?? durationOf(parts);
+  return ms ?? totalDurationMs(parts);
 }
 
 /** Returns the total duration of consecutive phases, counting overlaps once. */
-function durationOf(parts: readonly StorePhase[]): number {
+function totalDurationMs(parts: readonly StorePhase[]): number {
   let endMs = 0;
   let longestMs = 0;
   for (const child of parts) {
-    const partEndMs = endMs + phaseDurationMs(child);
-    longestMs = Math.max(longestMs, partEndMs);
+    const childEndMs = endMs + phaseDurationMs(child);
+    longestMs = Math.max(longestMs, childEndMs);
     if (child.overlaps !== true) endMs = longestMs;
   }
   return longestMs;
 }
 
 /** Converts a phase to a span, omitting children with zero duration. */
-function spanOf(phase: StorePhase, startedAt: number): FinishedSpan {
+function toSpan(phase: StorePhase, startedAt: number): FinishedSpan {
   const parts: FinishedSpan[] = [];
   let startMs = startedAt;
   let endMs = startedAt;
   for (const child of phase.parts ?? []) {
     const durationMs = phaseDurationMs(child);
-    if (durationMs > 0) parts.push(spanOf(child, startMs));
+    if (durationMs > 0) parts.push(toSpan(child, startMs));
     endMs = Math.max(endMs, startMs + durationMs);
     if (child.overlaps !== true) startMs = endMs;
   }
   return { name: phase.name, startedAt, durationMs: phaseDurationMs(phase), parts };
 }
 
-function msOf(nanos: bigint | undefined): number {
+function nanosToMs(nanos: bigint | undefined): number {
   return Number(nanos ?? 0n) / 1_000_000;
 }

@@ -18,7 +18,7 @@ export interface TrafficStats {
 /** The store label for the zone (client-go's `DCLabelKey`). */
 export const ZONE_LABEL = "zone";
 
-export function trafficOf(records: readonly AttemptRecord[]): TrafficStats {
+export function sumTraffic(records: readonly AttemptRecord[]): TrafficStats {
   const sum = { sentBytes: 0, receivedBytes: 0, otherZoneSentBytes: 0, otherZoneReceivedBytes: 0 };
   for (const { event: { sentBytes = 0, receivedBytes = 0, isSameZone } } of records) {
     sum.sentBytes += sentBytes;

@@ -3,7 +3,7 @@
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import type { ClientEvent } from "../observe/events.ts";
 import { execDetailsOf, type MeasuredResponse } from "./commands/exec_details.ts";
-import type { CallTimes } from "../async/operation/call_times.ts";
+import type { LatencyBreakdown } from "../async/operation/call_times.ts";
 
 /** The public part of an {@linkcode AttemptRecord}. */
 export type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
@@ -56,7 +56,7 @@ export interface RequestTrace {
   readonly reader?: "leader" | "follower" | undefined;
   readonly isStaleRead?: boolean | undefined;
   /** Accumulates the timings of the request's operation. */
-  readonly times?: CallTimes | undefined;
+  readonly times?: LatencyBreakdown | undefined;
   /** Receives the attempt's record when it finishes. */
   readonly records?: AttemptRecord[] | undefined;
   /** Called when the request leaves the send queue. */

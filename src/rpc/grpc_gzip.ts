@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // gRPC's per-message gzip encoding (doc/compression.md of grpc). Synchronous, which keeps messages in order.
 
-import { HAS_REQUEST_SCOPES, runtimeModule } from "../async/runtime.ts";
+import { IS_WORKERD, loadBuiltin } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 
 export interface Gzip {
@@ -18,7 +18,7 @@ interface Zlib {
 
 /** Loads the runtime's zlib. Throws an `unsupported` error where there is none. */
 export function loadGzip(): Gzip {
-  const { gzipSync, gunzipSync } = runtimeModule<Zlib>("node:zlib") ?? {};
+  const { gzipSync, gunzipSync } = loadBuiltin<Zlib>("node:zlib") ?? {};
   if (gzipSync === undefined || gunzipSync === undefined) {
     throw new TikvError("unsupported", 'Cannot use "compression": this runtime has no "node:zlib"');
   }
@@ -52,4 +52,4 @@ const MIN_COMPRESS_BYTES = 1024;
 const GZIP_LEVEL = 2;
 
 /** The largest `maxOutputLength` that the runtime accepts: 128 MiB in Cloudflare Workers. */
-const MAX_BUFFER_BYTES = HAS_REQUEST_SCOPES ? 2 ** 27 : 2 ** 31 - 1;
+const MAX_BUFFER_BYTES = IS_WORKERD ? 2 ** 27 : 2 ** 31 - 1;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { copyBytes } from "../bytes/concat.ts";
-import { asBytes, nameOf } from "../bytes/utf8.ts";
+import { asBytes, describeType } from "../bytes/utf8.ts";
 import * as schema from "../config/schema.ts";
 import { type ContextFields, HIGH_PRIORITY, type ResourceTagger } from "../rpc/commands/context.ts";
 
@@ -51,5 +51,5 @@ function checkResourceTag(name: string, tag: Uint8Array | ResourceTagger): Uint8
   if (typeof tag === "function") return tag;
   const bytes = asBytes(tag);
   if (bytes !== undefined) return copyBytes(bytes);
-  throw new TypeError(`Cannot use ${nameOf(tag)} as "${name}": expected bytes or a function`);
+  throw new TypeError(`Cannot use ${describeType(tag)} as "${name}": expected bytes or a function`);
 }

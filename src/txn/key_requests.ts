@@ -4,8 +4,8 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { TikvError } from "../errors.ts";
-import { ItemsSource, type ItemsSourceOptions } from "../plan/dispatch.ts";
-import { batchByBytes, type ItemsShard, runShards, shardItems, type ShardWork } from "../plan/shard.ts";
+import { LazyBatcher, type LazyBatcherOptions } from "../plan/dispatch.ts";
+import { batchByBytes, type ItemsShard, runShards, type ShardHandler, shardItems } from "../plan/shard.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./commit/limits.ts";
 import type { TxnContext } from "./identity.ts";
@@ -17,7 +17,7 @@ export type SendKeys = (batch: KeysBatch, operation: Operation) => Promise<Stale
 
 function batchOptions(
   { session }: Pick<TxnContext, "session">,
-): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
+): Omit<LazyBatcherOptions<Uint8Array>, "items"> {
   const maxSize = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
   return {
     regions: session.routing.regions,
@@ -52,7 +52,7 @@ export async function sendKeys(
   { operation, send }: { readonly operation: Operation; readonly send: SendKeys },
 ): Promise<void> {
   let failure: { readonly error: unknown } | undefined;
-  const work: ShardWork<KeysBatch> = async (batch, child) => {
+  const work: ShardHandler<KeysBatch> = async (batch, child) => {
     try {
       const response = await send(batch, child);
       return response === STALE ? await groupKeys(txn, batch.items, child) : undefined;
@@ -64,7 +64,7 @@ export async function sendKeys(
     }
   };
   const { concurrency } = txn.session.routing;
-  await runShards(new ItemsSource({ items: keys, ...batchOptions(txn) }), work, { operation, concurrency });
+  await runShards(new LazyBatcher({ items: keys, ...batchOptions(txn) }), work, { operation, concurrency });
   if (failure !== undefined) throw failure.error;
 }
 

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The retry loop of `client.transaction()`.
 
-import { clampBackoffMs, nextWaitMs } from "../async/operation/backoff.ts";
+import { clampBackoffMs, nextBackoffMs } from "../async/operation/backoff.ts";
 import { markThrownByCaller } from "../async/operation/caller_frames.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
-import { YOUNG } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/young_array.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
 import { sentinelKeyOf } from "./serializable/range_queue.ts";
 
@@ -67,7 +67,7 @@ export async function runTransaction<H, T>(
   for (let number = 1;; number++) {
     const lockedKeys = isPessimistic && conflicts >= options.pessimisticAfter ? [...conflictKeys] : [];
     const result = await runAttempt(body, {
-      ...YOUNG,
+      ...NO_PRETENURE,
       plan: { number, isPessimistic, conflictKeys: lockedKeys },
       options,
       operation,
@@ -105,7 +105,7 @@ async function runAttempt<H, T>(
       await attempt.prepare(attemptOperation);
       const value = await runCallback(
         body,
-        { ...YOUNG, attempt, closing: options.closing },
+        { ...NO_PRETENURE, attempt, closing: options.closing },
         attemptOperation,
       );
       await attempt.finish(attemptOperation);
@@ -160,7 +160,7 @@ async function waitBeforeRetry<H>(
   operation: Operation,
 ): Promise<void> {
   const { random } = operation.environment;
-  const backoffMs = nextWaitMs(RETRY_BACKOFF, { attempts: number - 1, lastMs: 0, random });
+  const backoffMs = nextBackoffMs(RETRY_BACKOFF, { attempts: number - 1, lastMs: 0, random });
   const waitMs = clampBackoffMs(backoffMs, operation.deadline.remainingMs());
   if (waitMs === undefined) {
     const { message, context } = operation.deadline.timeoutError("run the transaction again");

@@ -3,7 +3,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import { Instant } from "../async/time/clock.ts";
-import { YOUNG } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/young_array.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import type { WriteOutcome } from "../errors.ts";
 import {
@@ -95,7 +95,7 @@ export class Transactions {
       start,
       (operation) =>
         runTransaction(body, {
-          ...YOUNG,
+          ...NO_PRETENURE,
           maxAttempts,
           pessimisticAfter,
           isPessimistic: settings.isPessimistic,
@@ -126,7 +126,7 @@ export class Transactions {
               contention,
             );
             return {
-              ...YOUNG,
+              ...NO_PRETENURE,
               handle: createTransactionView(core),
               isRolledBack: () => core.isRolledBack,
               describeUnfinished: () =>
@@ -199,7 +199,7 @@ export class Transactions {
       ? { ...readSettings, context: { ...readSettings.context, resolvedLocks, committedLocks } }
       : readSettings;
     const txn: TxnContext = {
-      ...YOUNG,
+      ...NO_PRETENURE,
       session,
       locks,
       startTs,

@@ -2,7 +2,7 @@
 // Group commit for hot keys. Concurrent transactions that write the same key would conflict and retry, so
 // writes are queued in call order, and all waiting writes commit in one transaction.
 
-import { copyOf, TikvError, type UndeterminedError, type WriteOutcome } from "../errors.ts";
+import { cloneError, TikvError, type UndeterminedError, type WriteOutcome } from "../errors.ts";
 import type { Transaction } from "./transaction/api.ts";
 import type { TransactionOptions } from "./transactions.ts";
 
@@ -142,7 +142,7 @@ export class WriteQueue<W, R> {
     failure?: BatchFailure,
   ): Promise<BatchFailure | undefined> {
     if (failure !== undefined) {
-      for (const { result } of batch) result.reject(copyOf(failure.error));
+      for (const { result } of batch) result.reject(cloneError(failure.error));
       return failure;
     }
     const lastSequence = this.#sequence;
@@ -150,7 +150,7 @@ export class WriteQueue<W, R> {
       await this.#commit(batch);
     } catch (error) {
       if (TikvError.is(error) && error.retry === "call") {
-        for (const [i, { result }] of batch.entries()) result.reject(i === 0 ? error : copyOf(error));
+        for (const [i, { result }] of batch.entries()) result.reject(i === 0 ? error : cloneError(error));
         return { error, lastSequence };
       }
       if (batch.length > 1) {

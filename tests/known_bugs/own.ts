@@ -32,7 +32,7 @@ export const OWN: readonly KnownBug[] = [
     from: "e4e3ef0",
     patches: [{
       file: "src/region/call.ts",
-      text: "if (mayBeCommitted !== undefined && command.isWrite) {",
+      text: "if (commitRisk !== undefined && command.isWrite) {",
       replacement: "if (false) {",
     }],
     caughtBy: {
@@ -140,7 +140,7 @@ export const OWN: readonly KnownBug[] = [
     from: "1c36272",
     patches: [{
       file: "src/async/time/clock.ts",
-      text: "this.#clock.wallNow() - this.#wallAt - WALL_CLOCK_TOLERANCE_MS,",
+      text: "this.#clock.wallNow() - this.#wallStartedAt - WALL_CLOCK_TOLERANCE_MS,",
       replacement: "0,",
     }],
     caughtBy: {

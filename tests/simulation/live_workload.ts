@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import { type Client, codec, type Reader, type Timestamp, type TransactionOptions } from "../../mod.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import type { FeedOpener } from "../../src/changes/reader.ts";
-import { INTERNALS, internalsOf } from "../../src/client/internals.ts";
+import { getInternals, INTERNALS } from "../../src/client/internals.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
 import { live } from "../../src/live/mod.ts";
 import type { SeededRandom } from "../../src/testing/mod.ts";
@@ -134,7 +134,7 @@ export class LiveWorkload {
 }
 
 function withoutDeletes(client: Client): Client {
-  const internals = internalsOf(client);
+  const internals = getInternals(client);
   const feeds = async (): Promise<FeedOpener> => {
     const { startReader } = await internals.feeds?.() as FeedOpener;
     return {

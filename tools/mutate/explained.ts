@@ -148,8 +148,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "a duplicate key is sent to PD twice",
     file: "src/region/cache/regions.ts",
-    code: "const previous = points[points.length - 1];",
-    change: "points.length - 1 → points.length + 1",
+    code: "const previous = pointRanges[pointRanges.length - 1];",
+    change: "pointRanges.length - 1 → pointRanges.length + 1",
   },
   {
     why: "the string is encoded eagerly instead of when it is sent",

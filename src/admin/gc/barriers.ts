@@ -174,7 +174,7 @@ export class GcBarriers {
     if (barrier.refs.size > 0) return;
     barrier.renewal?.cancel();
     barrier.stored = undefined;
-    if (barrier.lock.free > 0) this.#barriers.delete(barrier.name);
+    if (barrier.lock.available > 0) this.#barriers.delete(barrier.name);
   }
 
   /**

@@ -24,16 +24,16 @@
 // - TiKV applies the unified GC safe point to all keyspaces. A unified GC run therefore resolves locks in all
 //   of them, and respects the barriers of those with keyspace-level GC.
 
-import { withNestedJson } from "../../bytes/json_form.ts";
+import { attachToJsonDeep } from "../../bytes/json_form.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
-import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
+import { describeType, utf8Encode } from "../../bytes/utf8.ts";
 import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { assertMonotonic, type PdGcBarrier, type PdGcState, type ScopedGcClient } from "../../pd/api/gc.ts";
 import type { PdOperationCall } from "../../pd/connection/connection.ts";
 import { runPdSubOperation } from "../../pd/runner.ts";
 import { runSubranges } from "../../plan/range_task.ts";
-import { runOperation, startOfLongCall } from "../../observe/lifecycle.ts";
+import { longCallOptions, runOperation } from "../../observe/lifecycle.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import { forceResolveRange, type LockScanDependencies } from "../../txn/locks/lock_scan.ts";
 import { type ApiKeyCodec, v1Codec } from "../../codec/keyspace.ts";
@@ -112,7 +112,7 @@ export async function collectGarbage(
   const { waitMs, concurrency = session.routing.concurrency, onProgress } = GC_OPTIONS_SCHEMA.ofCall(options);
   const { calls, scope } = gc;
   checkGcTarget(gcTarget);
-  const start = startOfLongCall(session, { name: "gc", options, defaults });
+  const start = longCallOptions(session, { name: "gc", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const { deadline } = operation;
     const callPd = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
@@ -140,7 +140,7 @@ export async function collectGarbage(
     );
     let locks = 0, regions = 0;
     const report = (step: GcProgress["step"]): void =>
-      onProgress?.(withNestedJson({ step, safePoint, locks, regions }));
+      onProgress?.(attachToJsonDeep({ step, safePoint, locks, regions }));
     if (safePoint > state.gcSafePoint) {
       report("wait");
       do await deadline.sleep(waitMs, ACTION); while (
@@ -175,7 +175,7 @@ export async function collectGarbage(
       await callPd((call) => calls.advanceGcSafePoint(safePoint, scope, call));
     }
     report("done");
-    return withNestedJson({ safePoint, blocker, locks, regions });
+    return attachToJsonDeep({ safePoint, blocker, locks, regions });
   });
 }
 
@@ -201,7 +201,7 @@ function checkGcTarget(gcTarget: Timestamp | GcRetention): void {
   if (typeof gcTarget === "bigint") return assertValidTs("safePoint", gcTarget);
   if (typeof gcTarget !== "object" || gcTarget === null) {
     throw new TypeError(
-      `Cannot use ${nameOf(gcTarget)} as the safe point: expected a timestamp or { keepMs }`,
+      `Cannot use ${describeType(gcTarget)} as the safe point: expected a timestamp or { keepMs }`,
     );
   }
   KEEP_SCHEMA.read("the safe point", gcTarget);

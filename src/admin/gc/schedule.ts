@@ -3,7 +3,7 @@
 // when the next run is due, regardless of which client did the last one.
 
 import type { Environment } from "../../async/time/clock.ts";
-import { Pause } from "../../async/time/pause.ts";
+import { Sleeper } from "../../async/time/pause.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
 import type { Pd } from "../../pd/client.ts";
@@ -34,7 +34,7 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
    * observed it.
    */
   let pending: { readonly ts: Timestamp; readonly seenAt: number } | undefined;
-  const pause = new Pause(clock, { background: true });
+  const pause = new Sleeper(clock, { background: true });
   for (let { delayMs } = schedule;;) {
     await pause.wait(delayMs, signal);
     if (signal.aborted) return;

@@ -10,7 +10,7 @@ import type { Tracing } from "./tracing.ts";
 export type Jitter = "none" | "equal" | "full" | "decorrelated";
 
 /** An exponential backoff configuration, and the error kind to report when it is exhausted. */
-export interface BackoffKind {
+export interface BackoffConfig {
   readonly baseMs: number;
   readonly capMs: number;
   readonly jitter: Jitter;
@@ -36,7 +36,7 @@ export type BackoffName =
   | "isWitness";
 
 /** The backoff configurations of client-go (`config/retry/config.go`). */
-export const BACKOFF_KINDS: Readonly<Record<BackoffName, BackoffKind>> = {
+export const BACKOFF_CONFIGS: Readonly<Record<BackoffName, BackoffConfig>> = {
   tikvRPC: kind(100, 2_000, "equal", "connection"),
   txnLock: kind(100, 3_000, "equal", "timeout"),
   txnLockFast: kind(10, 3_000, "equal", "timeout"),
@@ -54,7 +54,7 @@ export const BACKOFF_KINDS: Readonly<Record<BackoffName, BackoffKind>> = {
   isWitness: kind(1_000, 10_000, "equal", "region-unavailable"),
 };
 
-export interface BackoffWait {
+export interface BackoffEvent {
   readonly reason: BackoffName;
   /** 1 for the first backoff with this reason. */
   readonly attempt: number;
@@ -63,7 +63,7 @@ export interface BackoffWait {
   readonly storeId?: bigint | undefined;
 }
 
-export interface WaitOptions {
+export interface BackoffOptions {
   readonly regionId?: bigint | undefined;
   readonly storeId?: bigint | undefined;
   /** Caps this backoff only. */
@@ -79,7 +79,7 @@ export interface BackofferOptions {
   readonly budgetMs?: number | undefined;
   /** Overrides the base delay of `txnLockFast`. */
   readonly lockBackoffMs?: number | undefined;
-  readonly onWait?: ((wait: BackoffWait) => void) | undefined;
+  readonly onWait?: ((wait: BackoffEvent) => void) | undefined;
   /** Aborted when the client closes; interrupts any backoff. */
   readonly closing?: AbortSignal | undefined;
   readonly tracing?: Tracing | undefined;
@@ -124,16 +124,16 @@ export class Backoffer {
    * deadline or budget is exhausted, rejects with the error of the reason with the most backoff time. On
    * abort, rejects with the signal's reason.
    */
-  async wait(name: BackoffName, cause: unknown, options: WaitOptions = {}): Promise<void> {
+  async wait(name: BackoffName, cause: unknown, options: BackoffOptions = {}): Promise<void> {
     const { deadline, random, onWait, lockBackoffMs } = this.#options;
     if (deadline.isAborted) throw deadline.signal?.reason;
     const attempts = this.#attempts.get(name) ?? 0;
     const lastMs = this.#stats.get(name)?.lastWaitMs ?? 0;
-    const defaults = BACKOFF_KINDS[name];
+    const defaults = BACKOFF_CONFIGS[name];
     const config = name === "txnLockFast"
       ? { ...defaults, baseMs: lockBackoffMs ?? defaults.baseMs }
       : defaults;
-    const delayMs = nextWaitMs(config, { attempts, lastMs, random });
+    const delayMs = nextBackoffMs(config, { attempts, lastMs, random });
     const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());
     if (waitMs === undefined || this.#totalWaitMs + waitMs > this.#budgetMs) {
       throw this.#exhaustedError(name, cause);
@@ -209,7 +209,7 @@ export class Backoffer {
     const retries = retryCount === 1 ? "1 retry" : `${retryCount} retries`;
     const detail = options.cause instanceof Error ? `: ${options.cause.message}` : "";
     const message = `${operation} timed out after ${retries}${detail} [backoff: ${reason}]`;
-    const { exhausted } = BACKOFF_KINDS[reason];
+    const { exhausted } = BACKOFF_CONFIGS[reason];
     return exhausted === "timeout"
       ? new TimeoutError(message, options)
       : new TikvError(exhausted, message, options);
@@ -231,8 +231,8 @@ export function clampBackoffMs(waitMs: number, remainingMs: number): number | un
 const LAST_ATTEMPT_MS = 50;
 
 /** Returns the next delay: exponential from the base to the cap, with jitter. */
-export function nextWaitMs(
-  kind: BackoffKind,
+export function nextBackoffMs(
+  kind: BackoffConfig,
   state: { readonly attempts: number; readonly lastMs: number; readonly random: Random },
 ): number {
   const base = Math.max(2, kind.baseMs);
@@ -251,6 +251,6 @@ export function nextWaitMs(
   }
 }
 
-function kind(baseMs: number, capMs: number, jitter: Jitter, exhausted: ErrorKind): BackoffKind {
+function kind(baseMs: number, capMs: number, jitter: Jitter, exhausted: ErrorKind): BackoffConfig {
   return { baseMs, capMs, jitter, exhausted };
 }

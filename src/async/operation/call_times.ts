@@ -14,7 +14,7 @@ interface BackoffTotal {
  */
 export type CallStep = "turn" | "timestamp" | "region" | "units";
 
-export interface RequestTimes {
+export interface RequestTimings {
   readonly method: string;
   readonly address: string;
   readonly storeId?: bigint | undefined;
@@ -54,14 +54,14 @@ export type StepTimes = { readonly [S in CallStep]?: number };
 type RequestTotals = { -readonly [F in keyof StoreTimes]: StoreTimes[F] } & { longestMs: number };
 
 /** Accumulates the timings of a call and its nested calls. */
-export class CallTimes {
-  readonly #parent: CallTimes | undefined;
+export class LatencyBreakdown {
+  readonly #parent: LatencyBreakdown | undefined;
   readonly #steps: { [S in CallStep]?: number } = {};
   readonly #backoffs = new Map<string, BackoffTotal>();
   readonly #requests = new Map<string, RequestTotals>();
 
   /** @param parent the timings of the enclosing call, which also receive everything added here */
-  constructor(parent?: CallTimes) {
+  constructor(parent?: LatencyBreakdown) {
     this.#parent = parent;
   }
 
@@ -70,7 +70,7 @@ export class CallTimes {
     this.#parent?.addStep(step, ms);
   }
 
-  addRequest(request: RequestTimes): void {
+  addRequest(request: RequestTimings): void {
     const { method, address, storeId, regionId, durationMs, isError = false } = request;
     const name = `${method} ${address}`;
     let totals = this.#requests.get(name);
@@ -115,7 +115,7 @@ export class CallTimes {
   get backoffs(): BackoffTotal[] {
     return [...this.#backoffs.values()]
       .sort((a, b) => b.waitedMs - a.waitedMs)
-      .map((wait) => ({ ...wait, waitedMs: roundMs(wait.waitedMs) }));
+      .map((backoff) => ({ ...backoff, waitedMs: roundMs(backoff.waitedMs) }));
   }
 
   /** The steps with a nonzero duration. */
@@ -129,7 +129,7 @@ export class CallTimes {
   get requests(): StoreTimes[] {
     return [...this.#requests.values()]
       .sort((a, b) => b.totalMs - a.totalMs)
-      .slice(0, MAX_REQUESTS)
+      .slice(0, MAX_REPORTED_RPC_STATS)
       .map(({ longestMs: _, ...totals }) => ({
         ...totals,
         totalMs: roundMs(totals.totalMs),
@@ -145,4 +145,4 @@ function roundMs(ms: number): number {
   return Math.round(ms * 10) / 10;
 }
 
-const MAX_REQUESTS = 8;
+const MAX_REPORTED_RPC_STATS = 8;

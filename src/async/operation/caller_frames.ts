@@ -30,20 +30,22 @@ export function withCallerFrames<E>(error: E): E {
   // Codec errors are thrown outside of an operation and are never marked, so accept them unmarked.
   if (!pendingErrors.delete(error) && (hasFrames || error.kind !== "codec")) return error;
   if (hasFrames) appendFrames(error);
-  else capture(error);
+  else captureStack(error);
   errorsWithCallerFrames.add(error);
   return error;
 }
 
 function appendFrames(error: Error): void {
-  const outer = { stack: "" };
-  capture(outer);
+  const callerTrace = { stack: "" };
+  captureStack(callerTrace);
   const descriptor = Object.getOwnPropertyDescriptor(error, "stack");
   // Format lazily, as runtimes do: formatting costs more than the call itself.
   const formatStack = (): string => {
-    const inner = String(descriptor?.get === undefined ? descriptor?.value : descriptor.get.call(error));
-    const frames = outer.stack.split("\n").filter((line) => /^\s+at /.test(line) && !inner.includes(line));
-    return [inner, ...frames].join("\n");
+    const innerStack = String(descriptor?.get === undefined ? descriptor?.value : descriptor.get.call(error));
+    const frames = callerTrace.stack.split("\n").filter((line) =>
+      /^\s+at /.test(line) && !innerStack.includes(line)
+    );
+    return [innerStack, ...frames].join("\n");
   };
   Object.defineProperty(error, "stack", {
     configurable: true,
@@ -54,7 +56,7 @@ function appendFrames(error: Error): void {
 }
 
 /** Captures the current stack, starting at the caller of {@linkcode withCallerFrames}. */
-function capture(target: object): void {
+function captureStack(target: object): void {
   const { captureStackTrace } = Error as { captureStackTrace?: (target: object, topFrame: unknown) => void };
   captureStackTrace?.(target, withCallerFrames);
 }

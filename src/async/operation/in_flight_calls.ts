@@ -3,13 +3,13 @@
 import { TikvError } from "../../errors.ts";
 import type { Clock } from "../time/clock.ts";
 import type { IdleDetector } from "../time/idle_detector.ts";
-import { requestScope } from "../runtime.ts";
+import { captureRequestScope } from "../runtime.ts";
 
 /** Counts a client's in-flight public calls, and rejects new ones during shutdown. */
 export class InFlightCalls {
   /** Each in-flight call keeps the client from becoming idle. */
   readonly idleDetector: IdleDetector | undefined;
-  readonly #isInScope = requestScope();
+  readonly #isInScope = captureRequestScope();
   #size = 0;
   #isClosed = false;
   #onDrained: (() => void) | undefined;
@@ -56,7 +56,7 @@ export class InFlightCalls {
    */
   async drain(clock: Clock, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (this.#size > 0) await this.#drainedOrAborted(signal);
+      if (this.#size > 0) await this.#waitForDrain(signal);
       await yieldToEventLoop(clock);
       if (this.#size === 0) return;
     }
@@ -72,7 +72,7 @@ export class InFlightCalls {
     );
   }
 
-  #drainedOrAborted(signal: AbortSignal): Promise<void> {
+  #waitForDrain(signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const done = (): void => {
         signal.removeEventListener("abort", done);
@@ -88,8 +88,8 @@ export class InFlightCalls {
 /** Yields until pending continuations have run. */
 async function yieldToEventLoop(clock: Clock): Promise<void> {
   if (clock.turn !== undefined) return await new Promise((resolve) => clock.turn?.(resolve));
-  for (let i = 0; i < MICROTASKS; i++) await undefined;
+  for (let i = 0; i < YIELD_MICROTASKS; i++) await undefined;
 }
 
 /** Microtasks to wait on a fake clock: more than run between a response and the caller's next call. */
-const MICROTASKS = 64;
+const YIELD_MICROTASKS = 64;

@@ -3,17 +3,17 @@
 // the overview in `region/call.ts`.
 
 import type { ErrorContext, ErrorKind, RetryCause } from "../../errors.ts";
-import { copyOf, TikvError, TimeoutError, UndeterminedError, withContext } from "../../errors.ts";
-import type { BackoffWait } from "./backoff.ts";
+import { cloneError, TikvError, TimeoutError, UndeterminedError, withContext } from "../../errors.ts";
+import type { BackoffEvent } from "./backoff.ts";
 import { Backoffer } from "./backoff.ts";
-import { type CallStep, CallTimes, type RequestTimes } from "./call_times.ts";
+import { type CallStep, LatencyBreakdown, type RequestTimings } from "./call_times.ts";
 import { markForCallerFrames } from "./caller_frames.ts";
 import type { Environment } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
 import type { Tracing } from "./tracing.ts";
 
 /** The `retry` event, emitted before each backoff. */
-export interface RetryEvent extends BackoffWait {
+export interface RetryEvent extends BackoffEvent {
   readonly type: "retry";
   readonly operation: string;
 }
@@ -29,7 +29,7 @@ export interface OperationOptions {
   /** Aborted when the client closes; interrupts any backoff. */
   readonly closing?: AbortSignal | undefined;
   /** Collects the latency breakdown, if the call is observed. */
-  readonly times?: CallTimes | undefined;
+  readonly times?: LatencyBreakdown | undefined;
   readonly tracing?: Tracing | undefined;
 }
 
@@ -46,7 +46,7 @@ export interface ForkOptions {
  * - `lost-proposal`: the store lost track of the Raft proposal. The write is applied before any retry or
  *   never, so a retry's response reflects its outcome.
  */
-export type Uncertainty = "in-flight" | "lost-proposal";
+export type UndeterminedReason = "in-flight" | "lost-proposal";
 
 /** The state of one public call: its deadline, attempts, backoffs, and whether a write is undetermined. */
 export class Operation {
@@ -55,16 +55,16 @@ export class Operation {
   readonly deadline: Deadline;
   readonly environment: Environment;
   /** The latency breakdown; undefined unless the call is observed. */
-  readonly times: CallTimes | undefined;
+  readonly times: LatencyBreakdown | undefined;
   readonly #options: OperationOptions;
   readonly #parent: Operation | undefined;
   #isolatesUndetermined = false;
   #attempts = 0;
-  #uncertainty: Uncertainty | undefined;
-  #pastUncertainty: Uncertainty | undefined;
+  #uncertainty: UndeterminedReason | undefined;
+  #pastUncertainty: UndeterminedReason | undefined;
   #backoffer: Backoffer | undefined;
   // Timings of failed requests, for the error context. Successful calls allocate none.
-  #failures: CallTimes | undefined;
+  #failures: LatencyBreakdown | undefined;
 
   constructor(name: string, options: OperationOptions, parent?: Operation) {
     this.name = name;
@@ -99,7 +99,7 @@ export class Operation {
   }
 
   /** Why the write is currently undetermined; undefined if it is not. */
-  get uncertainty(): Uncertainty | undefined {
+  get uncertainty(): UndeterminedReason | undefined {
     return this.#uncertainty;
   }
 
@@ -107,12 +107,12 @@ export class Operation {
    * The most severe `uncertainty` so far, even if it was cleared later. A successful retry does not always
    * determine the outcome, because the lost request may still be in flight.
    */
-  get pastUncertainty(): Uncertainty | undefined {
+  get pastUncertainty(): UndeterminedReason | undefined {
     return this.#pastUncertainty;
   }
 
   /** Records that a write may have been applied. Propagates to the parent unless the fork is isolated. */
-  markUndetermined(uncertainty: Uncertainty): void {
+  markUndetermined(uncertainty: UndeterminedReason): void {
     if (this.#uncertainty !== "in-flight") this.#uncertainty = uncertainty;
     if (this.#pastUncertainty !== "in-flight") this.#pastUncertainty = uncertainty;
     if (!this.#isolatesUndetermined) this.#parent?.markUndetermined(uncertainty);
@@ -136,7 +136,7 @@ export class Operation {
       lockBackoffMs: this.#options.lockBackoffMs,
       closing: this.#options.closing,
       tracing: this.#options.tracing,
-      onWait: (wait) => this.#options.observer?.({ type: "retry", operation: this.name, ...wait }),
+      onWait: (backoff) => this.#options.observer?.({ type: "retry", operation: this.name, ...backoff }),
     });
   }
 
@@ -159,10 +159,10 @@ export class Operation {
   }
 
   /** Records a failed request for the error context, unless `times` already records all requests. */
-  noteFailure(request: RequestTimes): void {
+  addFailure(request: RequestTimings): void {
     if (this.times !== undefined) return;
-    if (this.#parent !== undefined) this.#parent.noteFailure(request);
-    else (this.#failures ??= new CallTimes()).addRequest(request);
+    if (this.#parent !== undefined) this.#parent.addFailure(request);
+    else (this.#failures ??= new LatencyBreakdown()).addRequest(request);
   }
 
   /**
@@ -197,19 +197,19 @@ export class Operation {
       return this.#undeterminedError(error.message, error, error.context);
     }
     // All operations of a closed client share one error instance.
-    const callerError = error.kind === "closed" ? copyOf(error) : this.#withBackoffCause(error);
+    const callerError = error.kind === "closed" ? cloneError(error) : this.#withBackoffCause(error);
     markForCallerFrames(callerError);
     return withContext(callerError, this.#context());
   }
 
   /** If the error is a timeout, adds its root cause: the error behind the longest backoff. */
   #withBackoffCause(error: TikvError): TikvError {
-    const wait = this.#backoffer?.longest;
+    const backoff = this.#backoffer?.longest;
     // An error with `waits` comes from the backoffer, and already includes the cause.
     if (!(error instanceof TimeoutError) || error.context.waits !== undefined) return error;
-    if (wait === undefined || !(wait.lastCause instanceof Error)) return error;
-    return new TimeoutError(`${error.message}; the last error was: ${wait.lastCause.message}`, {
-      cause: error.cause ?? wait.lastCause,
+    if (backoff === undefined || !(backoff.lastCause instanceof Error)) return error;
+    return new TimeoutError(`${error.message}; the last error was: ${backoff.lastCause.message}`, {
+      cause: error.cause ?? backoff.lastCause,
       context: error.context,
     });
   }

@@ -9,13 +9,13 @@ export type SpanAttributes = Readonly<Record<string, SpanValue>>;
 
 export interface ActiveSpan {
   /** Whether the span is sampled. If not, skip attributes that are expensive to compute. */
-  readonly isRecorded: boolean;
+  readonly isSampled: boolean;
   /** The trace ID as 32 hexadecimal digits, if the tracer exposes it. */
   readonly traceId: string | undefined;
   /** Sets attributes. */
-  describe(attributes: SpanAttributes): void;
+  setAttributes(attributes: SpanAttributes): void;
   /** Adds a span event at the current time. */
-  mark(name: string): void;
+  addEvent(name: string): void;
   /** Adds a finished child span. Must be called before this span ends. */
   add(span: FinishedSpan): void;
 }

@@ -33,7 +33,7 @@ class AbortListeners {
   /** Implements `EventListener`. */
   handleEvent(): void {
     this.#signal.removeEventListener("abort", this);
-    for (const listener of this.#queue.take(Infinity)) {
+    for (const listener of this.#queue.dequeue(Infinity)) {
       if (listener.isDone) continue;
       try {
         listener.onAbort();

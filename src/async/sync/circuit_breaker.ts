@@ -22,8 +22,8 @@ export type CircuitOutcome = "served" | "overloaded" | "canceled";
  * - `half-open`: up to `probes` calls pass. One overload reopens the breaker; `probes` successes close it.
  */
 type BreakerState =
-  | { readonly name: "closed"; readonly until: number; served: number; overloaded: number }
-  | { readonly name: "open"; readonly until: number }
+  | { readonly name: "closed"; readonly expiresAt: number; served: number; overloaded: number }
+  | { readonly name: "open"; readonly expiresAt: number }
   | { readonly name: "half-open"; inFlight: number; served: number };
 
 /** Suspends calls to an overloaded server, so that it can recover. */
@@ -43,12 +43,12 @@ export class CircuitBreaker {
   /** Admits a call and returns the callback for its outcome, or undefined if the call is rejected. */
   enter(): ((outcome: CircuitOutcome) => void) | undefined {
     const now = this.#clock.now();
-    if (this.#state.name === "closed" && now >= this.#state.until) {
+    if (this.#state.name === "closed" && now >= this.#state.expiresAt) {
       if (this.#shouldOpen(this.#state)) this.#open();
       else this.#state = this.#newClosedState();
     }
     if (this.#state.name === "open") {
-      if (now < this.#state.until) return undefined;
+      if (now < this.#state.expiresAt) return undefined;
       this.#state = { name: "half-open", inFlight: 0, served: 0 };
     }
     const state = this.#state;
@@ -81,11 +81,16 @@ export class CircuitBreaker {
   }
 
   #open(): void {
-    this.#state = { name: "open", until: this.#clock.now() + this.#settings.coolDownMs };
+    this.#state = { name: "open", expiresAt: this.#clock.now() + this.#settings.coolDownMs };
     this.#onOpen();
   }
 
   #newClosedState(): BreakerState {
-    return { name: "closed", until: this.#clock.now() + this.#settings.windowMs, served: 0, overloaded: 0 };
+    return {
+      name: "closed",
+      expiresAt: this.#clock.now() + this.#settings.windowMs,
+      served: 0,
+      overloaded: 0,
+    };
   }
 }

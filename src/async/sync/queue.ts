@@ -41,9 +41,9 @@ export class Queue<T> implements AsyncIterableIterator<T> {
   }
 
   #wake(): void {
-    const waiting = this.#waitingReads;
+    const waiters = this.#waitingReads;
     this.#waitingReads = [];
-    for (const wake of waiting) wake();
+    for (const wake of waiters) wake();
   }
 }
 

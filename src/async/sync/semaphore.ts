@@ -27,7 +27,7 @@ export class Semaphore {
     this.#available = permits;
   }
 
-  get free(): number {
+  get available(): number {
     return this.#available;
   }
 
@@ -62,7 +62,7 @@ export class Semaphore {
     const release = (): void => {
       if (!isHeld) return;
       isHeld = false;
-      const [next] = this.#waiters.take(1);
+      const [next] = this.#waiters.dequeue(1);
       if (next === undefined) {
         this.#available++;
         return;

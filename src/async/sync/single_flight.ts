@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { copyOf } from "../../errors.ts";
+import { cloneError } from "../../errors.ts";
 import type { Deadline } from "../time/deadline.ts";
 
 interface Flight<V> {
@@ -41,7 +41,7 @@ export class SingleFlight<K, V> {
       return await task.deadline.race(flight.result, task.action);
     } catch (error) {
       if (task.deadline.isAbortReason(error)) throw error;
-      if (flight.hasThrown) throw copyOf(error);
+      if (flight.hasThrown) throw cloneError(error);
       flight.hasThrown = true;
       throw error;
     } finally {

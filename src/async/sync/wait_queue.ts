@@ -29,7 +29,7 @@ export class WaitQueue<Waiter extends QueueEntry> {
   }
 
   /** Removes and returns up to `limit` waiters from the front. */
-  take(limit: number): Waiter[] {
+  dequeue(limit: number): Waiter[] {
     if (this.#doneCount > 0) this.#compact();
     if (this.#waiters.length > limit) return this.#waiters.splice(0, limit);
     const waiters = this.#waiters;

@@ -2,7 +2,7 @@
 // The only module that uses the runtime's clock, timers and random number generator.
 
 import { runDetached } from "../context.ts";
-import { HAS_REQUEST_SCOPES, runtimeModule } from "../runtime.ts";
+import { IS_WORKERD, loadBuiltin } from "../runtime.ts";
 
 /** A timer that has not fired yet. */
 export interface Timer {
@@ -60,19 +60,19 @@ type Timers = Pick<typeof globalThis, "setTimeout" | "clearTimeout" | "setImmedi
  * Returns the native timer function. With a test runner's fake timers, a client call would hang in its first
  * backoff.
  */
-function realTimer<N extends keyof Timers>(name: N): Timers[N] {
-  const timerFn = runtimeModule<Timers>("node:timers")?.[name] ?? globalThis[name];
+function nativeTimer<N extends keyof Timers>(name: N): Timers[N] {
+  const timerFn = loadBuiltin<Timers>("node:timers")?.[name] ?? globalThis[name];
   // @sinonjs/fake-timers (Vitest) also patches `node:timers`, and keeps the original function on its `clock`.
   const fakeTimer = timerFn as { readonly clock?: Record<string, unknown> } | undefined;
   return (fakeTimer?.clock?.[`_${name}`] ?? timerFn) as Timers[N];
 }
 
-const setTimeout = realTimer("setTimeout");
-const clearTimeout = realTimer("clearTimeout");
+const setTimeout = nativeTimer("setTimeout");
+const clearTimeout = nativeTimer("clearTimeout");
 // Edge runtimes lack `setImmediate`.
-const setImmediate: (callback: () => void) => unknown = realTimer("setImmediate") ??
+const setImmediate: (callback: () => void) => unknown = nativeTimer("setImmediate") ??
   ((callback) => setTimeout(callback, 0));
-const performance = runtimeModule<typeof globalThis>("node:perf_hooks")?.performance ??
+const performance = loadBuiltin<typeof globalThis>("node:perf_hooks")?.performance ??
   globalThis.performance;
 
 /** The maximum delay of `setTimeout`; a longer one fires immediately. */
@@ -116,7 +116,7 @@ function isUnrefable(handle: unknown): handle is { ref(): void; unref(): void } 
  * Shared by all clients. Disabled in Cloudflare Workers, where finalizers run outside any request and cannot
  * do I/O.
  */
-const finalizers = HAS_REQUEST_SCOPES || typeof FinalizationRegistry === "undefined"
+const finalizers = IS_WORKERD || typeof FinalizationRegistry === "undefined"
   ? undefined
   : new FinalizationRegistry<() => void>((callback) => callback());
 
@@ -168,8 +168,8 @@ export function microtask(callback: () => void): void {
 const RESOLVED = Promise.resolve();
 
 /** Waits for a dynamic import without letting virtual time pass. */
-export function loadModule<T>(clock: Clock, loading: Promise<T>): Promise<T> {
-  return clock.pauseFor?.(loading) ?? loading;
+export function loadModule<T>(clock: Clock, modulePromise: Promise<T>): Promise<T> {
+  return clock.pauseFor?.(modulePromise) ?? modulePromise;
 }
 
 /**
@@ -180,19 +180,19 @@ export function loadModule<T>(clock: Clock, loading: Promise<T>): Promise<T> {
 export class Instant {
   readonly #clock: Clock;
   readonly #startedAt: number;
-  readonly #wallAt: number;
+  readonly #wallStartedAt: number;
 
   /** Captures the current time. */
   constructor(clock: Clock) {
     this.#clock = clock;
     this.#startedAt = clock.now();
-    this.#wallAt = clock.wallNow();
+    this.#wallStartedAt = clock.wallNow();
   }
 
   get ageMs(): number {
     return Math.max(
       this.#clock.now() - this.#startedAt,
-      this.#clock.wallNow() - this.#wallAt - WALL_CLOCK_TOLERANCE_MS,
+      this.#clock.wallNow() - this.#wallStartedAt - WALL_CLOCK_TOLERANCE_MS,
     );
   }
 }

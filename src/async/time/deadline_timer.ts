@@ -14,7 +14,7 @@ export class DeadlineTimer {
   readonly #expire: (now: number) => number;
   #timer: Timer | undefined;
   #firesAt = Infinity;
-  #isPaused = false;
+  #isUnrefed = false;
 
   /** `expire` fails the expired calls and returns the earliest remaining deadline. */
   constructor(clock: Clock, expire: (now: number) => number) {
@@ -23,23 +23,23 @@ export class DeadlineTimer {
   }
 
   /** Ensures that the timer fires no later than `dueAt`. */
-  arm(dueAt: number): void {
-    if (this.#isPaused) this.#timer?.keepAlive?.(true);
-    this.#isPaused = false;
-    if (dueAt >= this.#firesAt) return;
+  arm(expiresAt: number): void {
+    if (this.#isUnrefed) this.#timer?.keepAlive?.(true);
+    this.#isUnrefed = false;
+    if (expiresAt >= this.#firesAt) return;
     this.#timer?.cancel();
-    this.#firesAt = dueAt;
-    this.#timer = this.#clock.timer(dueAt - this.#clock.now(), this.#fire);
+    this.#firesAt = expiresAt;
+    this.#timer = this.#clock.timer(expiresAt - this.#clock.now(), this.#fire);
   }
 
   /**
    * Unreferences the timer while no call is pending, so that sequential calls can reuse it. Cancels it
    * instead if the clock does not support unref.
    */
-  pause(): void {
+  unref(): void {
     if (this.#timer?.keepAlive === undefined) return this.stop();
     this.#timer.keepAlive(false);
-    this.#isPaused = true;
+    this.#isUnrefed = true;
   }
 
   stop(): void {
@@ -57,7 +57,7 @@ export class DeadlineTimer {
 
 interface DeadlineWaiter {
   readonly deadline: Deadline;
-  readonly end: (reason: unknown) => void;
+  readonly fail: (reason: unknown) => void;
   isDone: boolean;
 }
 
@@ -81,14 +81,14 @@ export class SharedDeadlines {
       waiter.isDone = true;
       stopListening?.();
       this.#waiters.recordDone();
-      if (this.#waiters.size === 0) this.#deadlineTimer.pause();
+      if (this.#waiters.size === 0) this.#deadlineTimer.unref();
     };
-    const end = (reason: unknown): void => {
+    const fail = (reason: unknown): void => {
       stop();
       callback(reason);
     };
-    const waiter: DeadlineWaiter = { deadline, end, isDone: false };
-    const stopListening = signal && onAborted(signal, () => end(signal.reason));
+    const waiter: DeadlineWaiter = { deadline, fail, isDone: false };
+    const stopListening = signal && onAborted(signal, () => fail(signal.reason));
     this.#waiters.add(waiter);
     this.#deadlineTimer.arm(deadline.at);
     return stop;
@@ -101,11 +101,11 @@ export class SharedDeadlines {
 
   /** Fails the expired waits and returns the earliest remaining deadline. */
   #expire(now: number): number {
-    let earliest = Infinity;
-    for (const { deadline, end } of this.#waiters) {
-      if (deadline.at <= now) end(deadline.timeoutError(this.#action));
-      else earliest = Math.min(earliest, deadline.at);
+    let earliestAt = Infinity;
+    for (const { deadline, fail } of this.#waiters) {
+      if (deadline.at <= now) fail(deadline.timeoutError(this.#action));
+      else earliestAt = Math.min(earliestAt, deadline.at);
     }
-    return earliest;
+    return earliestAt;
   }
 }

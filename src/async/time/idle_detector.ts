@@ -22,7 +22,7 @@ export class IdleDetector {
   readonly environment: Environment;
   readonly #clock: Clock;
   readonly #idleTimeoutMs: number;
-  readonly #maintenance = new Set<MaintenanceTimer>();
+  readonly #maintenanceTimers = new Set<MaintenanceTimer>();
   readonly #idleCallbacks: (() => void)[] = [];
   #activeCount = 0;
   #lastUsedAt = 0;
@@ -93,7 +93,7 @@ export class IdleDetector {
 
   #becomeIdle(): void {
     this.#isIdle = true;
-    for (const entry of this.#maintenance) {
+    for (const entry of this.#maintenanceTimers) {
       entry.timer?.cancel();
       entry.timer = undefined;
     }
@@ -103,9 +103,9 @@ export class IdleDetector {
   #resume(): void {
     this.#isIdle = false;
     const now = this.#clock.now();
-    for (const entry of [...this.#maintenance]) {
+    for (const entry of [...this.#maintenanceTimers]) {
       // An earlier callback may have canceled this timer.
-      if (!this.#maintenance.has(entry)) continue;
+      if (!this.#maintenanceTimers.has(entry)) continue;
       if (entry.at > now) this.#start(entry, entry.at - now);
       else runDetached(() => this.#fire(entry));
     }
@@ -113,11 +113,11 @@ export class IdleDetector {
 
   #addMaintenanceTimer(ms: number, callback: () => void): Timer {
     const entry: MaintenanceTimer = { at: this.#clock.now() + ms, callback, timer: undefined };
-    this.#maintenance.add(entry);
+    this.#maintenanceTimers.add(entry);
     if (!this.#isIdle) this.#start(entry, ms);
     return {
       cancel: () => {
-        this.#maintenance.delete(entry);
+        this.#maintenanceTimers.delete(entry);
         entry.timer?.cancel();
       },
     };
@@ -128,7 +128,7 @@ export class IdleDetector {
   }
 
   #fire(entry: MaintenanceTimer): void {
-    this.#maintenance.delete(entry);
+    this.#maintenanceTimers.delete(entry);
     entry.callback();
   }
 }

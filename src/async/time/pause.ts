@@ -3,7 +3,7 @@
 import type { Clock } from "./clock.ts";
 
 /** An interruptible sleep for a single polling loop. */
-export class Pause {
+export class Sleeper {
   readonly #clock: Clock;
   readonly #background: boolean;
   #interrupt: (() => void) | undefined;
@@ -15,7 +15,7 @@ export class Pause {
     this.#background = background;
   }
 
-  /** Sleeps until the timeout, {@linkcode Pause.wake} or an abort. Returns whether it was woken. */
+  /** Sleeps until the timeout, {@linkcode Sleeper.wake} or an abort. Returns whether it was woken. */
   async wait(ms: number, signal?: AbortSignal): Promise<boolean> {
     if (!this.#isWoken && signal?.aborted !== true) {
       const { promise, resolve } = Promise.withResolvers<void>();

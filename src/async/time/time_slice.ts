@@ -56,12 +56,12 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
     return Array.from(items, (item) => encode(item));
   }
   const list: readonly T[] = [...items];
-  const yielder = new TimeSlicer(clock);
+  const timeSlicer = new TimeSlicer(clock);
   const encoded: E[] = [];
   const encodeSlice = (): boolean => {
     while (encoded.length < list.length) {
       encoded.push(encode(list[encoded.length] as T));
-      if (yielder.isExpired()) return encoded.length === list.length;
+      if (timeSlicer.isExpired()) return encoded.length === list.length;
     }
     return true;
   };
@@ -71,7 +71,7 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
   const lastBytesIndex = list.findLastIndex(containsBytes);
   while (encoded.length <= lastBytesIndex) encoded.push(encode(list[encoded.length] as T));
   const pendingResult = (async () => {
-    do await yielder.next(); while (!encodeSlice());
+    do await timeSlicer.next(); while (!encodeSlice());
     return encoded;
   })();
   // The caller may fail before it awaits this promise.
@@ -94,7 +94,7 @@ function containsBytes(item: unknown): boolean {
  */
 export class BurstLimiter {
   readonly #clock: Clock;
-  #waiting: (() => void)[] = [];
+  #waiters: (() => void)[] = [];
   /** Calls since the last microtask checkpoint. */
   #burstSize = 0;
 
@@ -106,14 +106,14 @@ export class BurstLimiter {
   enter(): Promise<void> | undefined {
     if (this.#clock.turn === undefined) return undefined;
     if (this.#burstSize++ === 0) microtask(() => this.#burstSize = 0);
-    if (this.#burstSize <= MAX_BURST && this.#waiting.length === 0) return undefined;
-    if (this.#waiting.length === 0) this.#clock.turn(this.#admit);
-    return new Promise((resolve) => this.#waiting.push(resolve));
+    if (this.#burstSize <= MAX_BURST && this.#waiters.length === 0) return undefined;
+    if (this.#waiters.length === 0) this.#clock.turn(this.#admit);
+    return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
   readonly #admit = (): void => {
-    for (const resolve of this.#waiting.splice(0, ADMITTED_PER_TURN)) resolve();
-    if (this.#waiting.length > 0) this.#clock.turn?.(this.#admit);
+    for (const resolve of this.#waiters.splice(0, MAX_ADMITTED_PER_TICK)) resolve();
+    if (this.#waiters.length > 0) this.#clock.turn?.(this.#admit);
   };
 }
 
@@ -122,7 +122,7 @@ export class BurstLimiter {
  * a few milliseconds.
  */
 const MAX_BURST = 1_024;
-const ADMITTED_PER_TURN = 512;
+const MAX_ADMITTED_PER_TICK = 512;
 
 /** Short enough to keep the event loop responsive, and much longer than the cost of yielding. */
 const SLICE_MS = 4;

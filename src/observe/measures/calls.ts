@@ -94,7 +94,7 @@ export function transactionMetrics(createInstrument: InstrumentFactory): (event:
     otel: "tikv.client.txn.fair_locks",
     unit: "{key}",
   });
-  const lifetimes = createInstrument({
+  const heartbeatDuration = createInstrument({
     kind: "histogram",
     name: "txn_ttl_manager",
     help: "Time that transactions were kept alive by heartbeats.",
@@ -109,7 +109,7 @@ export function transactionMetrics(createInstrument: InstrumentFactory): (event:
     help: "Transactions that exceeded their maximum age.",
     labels: [],
   });
-  const cleanups = createInstrument({
+  const cleanupFailures = createInstrument({
     kind: "counter",
     name: "lock_cleanup_task_total",
     help: "Failed lock cleanups after commit or rollback.",
@@ -117,7 +117,7 @@ export function transactionMetrics(createInstrument: InstrumentFactory): (event:
     otel: "tikv.client.txn.unfinished",
     unit: "{transaction}",
   });
-  const validations = createInstrument({
+  const validationDuration = createInstrument({
     kind: "histogram",
     name: "txn_validation_seconds",
     help: "Duration of read validation in serializable commits, by result: ok, conflict or error.",
@@ -126,7 +126,7 @@ export function transactionMetrics(createInstrument: InstrumentFactory): (event:
     otel: "tikv.client.txn.validation.duration",
     unit: "s",
   });
-  const readSets = createInstrument({
+  const readSetSize = createInstrument({
     kind: "histogram",
     name: "txn_read_set_bytes",
     help: "Read set size of validated transactions.",
@@ -140,8 +140,8 @@ export function transactionMetrics(createInstrument: InstrumentFactory): (event:
       case "validation": {
         const { error } = event;
         const result = error === undefined ? "ok" : error === "write-conflict" ? "conflict" : "error";
-        validations(event.durationMs / 1_000, result);
-        return readSets(event.sizeBytes);
+        validationDuration(event.durationMs / 1_000, result);
+        return readSetSize(event.sizeBytes);
       }
       case "fair-lock":
         fairLocks(event.keys, "new");
@@ -149,11 +149,11 @@ export function transactionMetrics(createInstrument: InstrumentFactory): (event:
         if (event.conflicts > 0) fairLocks(event.conflicts, "locked_with_conflict");
         return;
       case "heartbeat-end":
-        lifetimes(event.durationMs / 1_000);
+        heartbeatDuration(event.durationMs / 1_000);
         if (event.isTooOld) lifetimeExceeded(1);
         return;
       case "background":
-        if (event.isError) cleanups(1, event.kind === "commit" ? "commit" : "rollback");
+        if (event.isError) cleanupFailures(1, event.kind === "commit" ? "commit" : "rollback");
         return;
       case "commit":
         return onCommit(event);

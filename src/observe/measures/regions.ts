@@ -88,7 +88,7 @@ export function regionMetrics(createInstrument: InstrumentFactory): (event: Clie
       case "region-load": {
         const type = REGION_LOAD_LABELS[event.reason] ?? "scan_regions";
         cacheOperations(1, type, event.isError === true ? "err" : "ok");
-        loads(1, type, reasonOf(event.why));
+        loads(1, type, missReasonLabel(event.why));
         return loadDuration(event.durationMs / 1_000, type);
       }
       case "region-outdated":
@@ -120,7 +120,7 @@ export function regionMetrics(createInstrument: InstrumentFactory): (event: Clie
 }
 
 /** Maps the cause of a cache miss to client-go's `reason` label. */
-function reasonOf(missCause: string | undefined): string {
+function missReasonLabel(missCause: string | undefined): string {
   if (missCause === undefined || missCause === "missing") return "Missing";
   if (missCause === "expired") return "Expired:Normal";
   return missCause === "reload" ? "Reload:OnAccess" : `Expired:Invalid:${missCause}`;

@@ -85,7 +85,7 @@ function storeRequestMetrics(createInstrument: InstrumentFactory): (event: Event
     const seconds = durationMs / 1_000;
     const type = commandType(method);
     const staleReadLabel = String(event.isStaleRead === true);
-    const scope = scopeOf(source);
+    const scope = scopeLabel(source);
     requests(seconds, type, address, staleReadLabel, scope);
     if (source !== undefined && source !== "") {
       durationBySource(seconds, type, address, staleReadLabel, scope, source);
@@ -93,7 +93,7 @@ function storeRequestMetrics(createInstrument: InstrumentFactory): (event: Event
     if (storeMs !== undefined) {
       networkLatency(Math.max(0, durationMs - storeMs) / 1_000, address, String(scope === "internal"));
     }
-    const result = resultOf(event);
+    const result = resultLabel(event);
     const isSent = queueMs < durationMs || !isError;
     stages(queueMs / 1_000, address, "batch_wait", isSent ? "ok" : result);
     if (isSent) stages((durationMs - queueMs) / 1_000, address, "recv_wait", result);
@@ -195,7 +195,7 @@ function pdRequestMetrics(createInstrument: InstrumentFactory): (event: EventOf<
     labels: ["type"],
     bounds: powerOfTwoBuckets(0.0005, 13),
   });
-  const safePoints = createInstrument({
+  const safePointLoads = createInstrument({
     kind: "counter",
     name: "load_safepoint_total",
     help: "GC safe point queries.",
@@ -205,16 +205,16 @@ function pdRequestMetrics(createInstrument: InstrumentFactory): (event: EventOf<
     requests(durationMs / 1_000, method);
     if (isError) failedDuration(durationMs / 1_000, method);
     const kind = SAFE_POINT_LABEL_SUFFIXES[method];
-    if (kind !== undefined) safePoints(1, `${isError ? "fail" : "ok"}${kind}`);
+    if (kind !== undefined) safePointLoads(1, `${isError ? "fail" : "ok"}${kind}`);
   };
 }
 
 /** client-go's `scope` label, derived from the request source. */
-function scopeOf(source: string | undefined): string {
+function scopeLabel(source: string | undefined): string {
   return source !== undefined && /(^|_)internal(_|$)/.test(source) ? "internal" : "general";
 }
 
-function resultOf({ isError, error }: EventOf<"rpc">): string {
+function resultLabel({ isError, error }: EventOf<"rpc">): string {
   if (!isError) return "ok";
   if (error === "timeout" || error === "closed") return error;
   return error === "other" ? "canceled" : "failed";

@@ -41,7 +41,7 @@ export function storeMetrics(createInstrument: InstrumentFactory): (event: Clien
     help: "Store health checks.",
     labels: ["result"],
   });
-  const safeTs = createInstrument({
+  const safeTsUpdates = createInstrument({
     kind: "counter",
     name: "safets_update_counter",
     help: "Safe timestamp queries.",
@@ -77,7 +77,7 @@ export function storeMetrics(createInstrument: InstrumentFactory): (event: Clien
         probeDuration(event.durationMs / 1_000, event.address);
         return probes(1, event.isReachable ? "ok" : "err");
       case "safe-ts":
-        safeTs(1, SAFE_TS_RESULTS[event.result], event.address);
+        safeTsUpdates(1, SAFE_TS_RESULTS[event.result], event.address);
         if (event.lagMs !== undefined) safeTsLag(event.lagMs / 1_000, event.address);
     }
   };
@@ -142,7 +142,7 @@ export function connectionMetrics(createInstrument: InstrumentFactory): (event: 
     otel: "tikv.client.connection.failures",
     unit: "{connection}",
   });
-  const dials = createInstrument({
+  const dialDuration = createInstrument({
     kind: "histogram",
     name: "batch_client_wait_connection_establish",
     help: "Time to establish a connection.",
@@ -151,7 +151,7 @@ export function connectionMetrics(createInstrument: InstrumentFactory): (event: 
     otel: "db.client.connection.create_time",
     unit: "s",
   });
-  const outages = createInstrument({
+  const outageDuration = createInstrument({
     kind: "histogram",
     name: "batch_client_unavailable_seconds",
     help: "Time from connection loss to reconnection.",
@@ -168,7 +168,7 @@ export function connectionMetrics(createInstrument: InstrumentFactory): (event: 
     otel: "tikv.client.batch.blocked",
     unit: "{batch}",
   });
-  const resets = createInstrument({
+  const idleCloseDuration = createInstrument({
     kind: "histogram",
     name: "batch_client_reset",
     help: "Time to close the connections of idle stores.",
@@ -184,8 +184,8 @@ export function connectionMetrics(createInstrument: InstrumentFactory): (event: 
   const onConnection = (event: EventOf<"connection">): void => {
     const { address, state, connection } = event;
     if (event.isError === true) failures(1, address, address);
-    if (event.durationMs !== undefined) dials(event.durationMs / 1_000);
-    if (event.outageMs !== undefined) outages(event.outageMs / 1_000);
+    if (event.durationMs !== undefined) dialDuration(event.durationMs / 1_000);
+    if (event.outageMs !== undefined) outageDuration(event.outageMs / 1_000);
     if (connection === undefined) return;
     for (const [candidateState, name] of Object.entries(GRPC_STATES)) {
       // Delete the series of previous states, so that a closed connection leaves no series behind.
@@ -203,7 +203,7 @@ export function connectionMetrics(createInstrument: InstrumentFactory): (event: 
       case "batch-blocked":
         return blockedBatches(1);
       case "idle-close":
-        return resets(event.durationMs / 1_000);
+        return idleCloseDuration(event.durationMs / 1_000);
       case "late-answer":
         return lateResponses(1, event.address);
       case "rpc":

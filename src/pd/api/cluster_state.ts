@@ -8,8 +8,8 @@ import { headerToError, isUnimplemented } from "../errors.ts";
 import type { PdCall, PdConnection, PdOperationRunner } from "../connection/connection.ts";
 import type { Tso } from "../tso/tso.ts";
 import { prefixEnd } from "../../bytes/key_range.ts";
-import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
-import { checkNames, namesOf } from "../../config/checks.ts";
+import { describeType, utf8Encode } from "../../bytes/utf8.ts";
+import { checkNames, optionNames } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { type StorageWatcher, WATCH_OPTIONS } from "./storage.ts";
 import type { PdStorageRevision } from "./meta_storage_client.ts";
@@ -229,11 +229,11 @@ async function* toConfigRevisions(
 
 function checkPath(path: string): string {
   if (typeof path === "string" && path.startsWith("/")) return path;
-  const detail = typeof path === "string" ? JSON.stringify(path) : nameOf(path);
+  const detail = typeof path === "string" ? JSON.stringify(path) : describeType(path);
   throw new TypeError(`Cannot use ${detail} as a path: expected one that begins with "/"`);
 }
 
-const CHANGE_NAMES = namesOf<PdConfigChange>({ name: true, value: true });
+const CHANGE_NAMES = optionNames<PdConfigChange>({ name: true, value: true });
 const LOAD_OPTIONS = schema.call<PdConfigLoadOptions>({ names: schema.any() });
 const CONFIG_WATCH_OPTIONS = schema.object<PdConfigWatchOptions>(
   WATCH_OPTIONS.pick("signal", "afterRevision"),

@@ -4,7 +4,7 @@
 
 import * as compact from "../../../gen/compact.ts";
 import type { GCState } from "../../../gen/pdpb_pb.ts";
-import { nameOf } from "../../bytes/utf8.ts";
+import { describeType } from "../../bytes/utf8.ts";
 import { MAX_KEYSPACE_ID, NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { assertValidTs, checkTimeout } from "../../config/checks.ts";
@@ -407,7 +407,7 @@ function assertWithinTxnSafePoint(target: Timestamp, txnSafePoint: Timestamp): v
 
 export function checkGcTs(name: string, ts: Timestamp): Timestamp {
   if (typeof ts !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(ts)} as "${name}": expected a timestamp`);
+    throw new TypeError(`Cannot use ${describeType(ts)} as "${name}": expected a timestamp`);
   }
   // A miscalculated timestamp would be permanent, since PD never moves a safe point back.
   assertValidTs(name, ts);
@@ -417,7 +417,7 @@ export function checkGcTs(name: string, ts: Timestamp): Timestamp {
 /** Rejects empty and reserved barrier names. */
 export function checkBarrierName(name: string): string {
   if (typeof name !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(name)} as "name": expected a string`);
+    throw new TypeError(`Cannot use ${describeType(name)} as "name": expected a string`);
   }
   if (name !== "" && name !== GC_WORKER) return name;
   throw new RangeError(`Cannot use "${name}" as "name": expected a non-empty name that PD does not reserve`);

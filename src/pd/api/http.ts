@@ -7,7 +7,7 @@ import { hex, parseHex } from "../../bytes/hex.ts";
 import { type KeyRange, type RangeInput, toRange } from "../../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../../codec/keyspace.ts";
 import { TikvError } from "../../errors.ts";
-import { checkNames, namesOf } from "../../config/checks.ts";
+import { checkNames, optionNames } from "../../config/checks.ts";
 import type { KeyModeCheck } from "../metadata/key_mode.ts";
 import { PdHttpError } from "../errors.ts";
 import type { PdConnection, PdOperationCall, PdOperationRunner } from "../connection/connection.ts";
@@ -347,7 +347,7 @@ export class PdLabels {
   }
 }
 
-const RULE_NAMES = namesOf<PdPlacementRuleInput>({
+const RULE_NAMES = optionNames<PdPlacementRuleInput>({
   group: true,
   id: true,
   index: true,
@@ -358,6 +358,6 @@ const RULE_NAMES = namesOf<PdPlacementRuleInput>({
   constraints: true,
   locationLabels: true,
 });
-const CONSTRAINT_NAMES = namesOf<PdLabelConstraint>({ key: true, op: true, values: true });
-const LABEL_NAMES = namesOf<PdLabelRuleInput>({ id: true, index: true, labels: true, ranges: true });
+const CONSTRAINT_NAMES = optionNames<PdLabelConstraint>({ key: true, op: true, values: true });
+const LABEL_NAMES = optionNames<PdLabelRuleInput>({ id: true, index: true, labels: true, ranges: true });
 const LABEL_RULES_PATH = "/pd/api/v1/config/region-label/rules";

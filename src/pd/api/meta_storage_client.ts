@@ -3,7 +3,7 @@
 import * as compact from "../../../gen/compact.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { type RangeInput, toRange } from "../../bytes/key_range.ts";
-import { copyTree, toOwnBytes } from "../../bytes/ownership.ts";
+import { deepCopy, toBytesCopy } from "../../bytes/ownership.ts";
 import { type KeyInput } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import type { Entry } from "../../types.ts";
@@ -69,7 +69,7 @@ export class MetaStorageClient {
     try {
       const response = await this.#conn.call(compact.MetaStorage_Get, request, call);
       return {
-        entries: response.kvs.map(({ key, value }) => copyTree({ key, value })),
+        entries: response.kvs.map(({ key, value }) => deepCopy({ key, value })),
         hasMore: response.more,
         revision: response.header?.revision ?? 0n,
       };
@@ -117,12 +117,12 @@ function toWriteResult(
     // The write succeeded, but the retry may report the first attempt's value as the previous one.
     throw new TikvError("connection", "Previous value is unknown: PD's first response was lost");
   }
-  return { revision, previous: copyTree(previous[0]?.value) };
+  return { revision, previous: deepCopy(previous[0]?.value) };
 }
 
 /** Converts a key. etcd does not allow an empty one. */
 export function storageKey(input: KeyInput): Uint8Array {
-  const key = toOwnBytes(input);
+  const key = toBytesCopy(input);
   if (key.length > 0) return key;
   throw new RangeError("Cannot use an empty key in the storage of PD: expected at least one byte");
 }

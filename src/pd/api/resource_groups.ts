@@ -13,7 +13,7 @@ import {
   type TokenLimitSettings,
 } from "../../../gen/resource_manager_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
+import { describeType, utf8Encode } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import { GROUP_CONSUMPTION, MODERATED_BURST } from "../../rpc/capabilities.ts";
 import type { Capability } from "../../rpc/server_version.ts";
@@ -25,7 +25,7 @@ import { assertPdSupports } from "../connection/rpc_versions.ts";
 import type { MicroserviceClient } from "../microservices/microservice_client.ts";
 import type { MetaStorageClient } from "./meta_storage_client.ts";
 import type { PdCore } from "../service.ts";
-import { checkNames, checkNumber, checkOneOf, namesOf } from "../../config/checks.ts";
+import { checkNames, checkNumber, checkOneOf, optionNames } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import type { CallOptions } from "../../types.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -452,7 +452,9 @@ export class PdResourceGroups {
 /** Rejects names that PD would reject. */
 function checkGroupName(name: string): string {
   if (typeof name !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(name)} as the name of a resource group: expected a string`);
+    throw new TypeError(
+      `Cannot use ${describeType(name)} as the name of a resource group: expected a string`,
+    );
   }
   const { length } = utf8Encode(name);
   if (length === 0 || length > MAX_NAME_BYTES) {
@@ -473,7 +475,7 @@ function checkSettings(settings: Partial<PdResourceGroupSettings>): void {
   if (backgroundJobs === undefined) return;
   if (!Array.isArray(backgroundJobs) || backgroundJobs.some((job) => typeof job !== "string")) {
     throw new TypeError(
-      `Cannot use ${nameOf(backgroundJobs)} as "backgroundJobs": expected an array of strings`,
+      `Cannot use ${describeType(backgroundJobs)} as "backgroundJobs": expected an array of strings`,
     );
   }
 }
@@ -512,14 +514,14 @@ const MAX_NAME_BYTES = 32;
  * none, depending on its version.
  */
 const UNITS_RANGE = { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true };
-const SETTING_NAMES = namesOf<PdResourceGroupSettings>({
+const SETTING_NAMES = optionNames<PdResourceGroupSettings>({
   unitsPerSecond: true,
   burst: true,
   priority: true,
   backgroundJobs: true,
 });
 const AMOUNT_RANGE = { min: 0, max: Number.MAX_SAFE_INTEGER };
-const CONSUMPTION_NAMES = namesOf<PdConsumption>({
+const CONSUMPTION_NAMES = optionNames<PdConsumption>({
   readUnits: true,
   writeUnits: true,
   readBytes: true,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { isEmptyRange, type RangeInput, toRange } from "../../bytes/key_range.ts";
-import { toOwnBytes } from "../../bytes/ownership.ts";
+import { toBytesCopy } from "../../bytes/ownership.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import * as schema from "../../config/schema.ts";
 import type { CallOptions } from "../../types.ts";
@@ -138,7 +138,7 @@ export class PdStorage {
       "pd.storage.put",
       options,
       (call, { leaseId = 0n, withPrevious }) =>
-        this.#client.put(storageKey(key), { value: toOwnBytes(value), leaseId, withPrevious }, call),
+        this.#client.put(storageKey(key), { value: toBytesCopy(value), leaseId, withPrevious }, call),
       PUT_OPTIONS,
     );
   }

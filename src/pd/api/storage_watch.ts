@@ -7,7 +7,7 @@ import { ErrorType, Event_EventType, type WatchResponse } from "../../../gen/met
 import { withCallerFrames } from "../../async/operation/caller_frames.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { copyTree } from "../../bytes/ownership.ts";
+import { deepCopy } from "../../bytes/ownership.ts";
 import { TikvError } from "../../errors.ts";
 import { fromConnectError, singleMessage } from "../connection/channel.ts";
 import { actionOf, hasGenericCode, PdCompactedError, waitBeforeRetry } from "../errors.ts";
@@ -232,7 +232,7 @@ function* groupByRevision(
       changes = [];
     }
     revision = kv.modRevision;
-    changes.push(copyTree({
+    changes.push(deepCopy({
       key: kv.key,
       value: type === Event_EventType.DELETE ? undefined : kv.value,
       ...(withPrevious ? { previous: prevKv?.value } : {}),

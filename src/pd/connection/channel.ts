@@ -15,7 +15,7 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import type { Tracing } from "../../async/operation/tracing.ts";
 import { TikvError } from "../../errors.ts";
 import type { PdAddresses } from "./address.ts";
-import { attributesOfServer } from "../../observe/tracer.ts";
+import { serverAttributes } from "../../observe/tracer.ts";
 import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { errorOfStatus } from "../../rpc/grpc_status.ts";
 import type { HttpRequest, Metadata, Transport } from "../../rpc/transport.ts";
@@ -141,7 +141,7 @@ export class PdChannel {
       deadline.throwIfExpired(`call ${method} at ${address}`);
       const response = await (tracing === undefined ? call() : tracing.run(method, {
         isClient: true,
-        attributes: { "rpc.method": method, ...attributesOfServer(address) },
+        attributes: { "rpc.method": method, ...serverAttributes(address) },
         work: call,
       }));
       isError = false;

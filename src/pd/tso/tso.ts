@@ -29,13 +29,13 @@
 // 4. Retrying is always safe, because an unused timestamp is harmless. Only a waiter's deadline bounds its retries.
 
 import { type Clock, microtask, type Timer } from "../../async/time/clock.ts";
-import { type BackoffKind, nextWaitMs } from "../../async/operation/backoff.ts";
+import { type BackoffConfig, nextBackoffMs } from "../../async/operation/backoff.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { SharedDeadlines } from "../../async/time/deadline_timer.ts";
 import { type QueueEntry, WaitQueue } from "../../async/sync/wait_queue.ts";
 import { TikvError } from "../../errors.ts";
-import { attributesOfServer } from "../../observe/tracer.ts";
+import { serverAttributes } from "../../observe/tracer.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import { actionOf, hasGenericCode } from "../errors.ts";
 import type { PdConnection } from "../connection/connection.ts";
@@ -118,7 +118,7 @@ export class Tso {
       work: async (span) => {
         const timestamp = await this.#wait(deadline, operation);
         const address = this.#stream?.route.address;
-        if (address !== undefined) span.describe(attributesOfServer(address));
+        if (address !== undefined) span.setAttributes(serverAttributes(address));
         return timestamp;
       },
     });
@@ -203,7 +203,7 @@ export class Tso {
     if (this.#isClosed || this.#isRecovering || this.#waiters.size === 0) return;
     this.#source.refreshIfStale();
     if (!this.#source.isRouteKnown) return this.#recover(undefined);
-    const waiters = this.#waiters.take(MAX_BATCH);
+    const waiters = this.#waiters.dequeue(MAX_BATCH);
     for (const waiter of waiters) {
       waiter.isSent = true;
       if (waiter.operation !== undefined) waiter.operation.attempts++;
@@ -356,7 +356,9 @@ export class Tso {
         for (const waiter of this.#waiters) waiter.lastError ??= error;
       }
       const state = { attempts: attempt - 1, lastMs: 0, random: environment.random };
-      const waitMs = skipsBackoff && attempt <= MAX_IMMEDIATE_RETRIES ? 0 : nextWaitMs(RETRY_BACKOFF, state);
+      const waitMs = skipsBackoff && attempt <= MAX_IMMEDIATE_RETRIES
+        ? 0
+        : nextBackoffMs(RETRY_BACKOFF, state);
       // The initial discovery is not a retry.
       if (failedRoute !== undefined || waitMs > 0) {
         observe({ type: "retry", operation: "pd.timestamp", reason: "tso", attempt, waitMs });
@@ -397,7 +399,7 @@ export class Tso {
   }
 
   #rejectAll(error: () => unknown): void {
-    for (const waiter of this.#waiters.take(Infinity)) if (settle(waiter)) waiter.reject(error());
+    for (const waiter of this.#waiters.dequeue(Infinity)) if (settle(waiter)) waiter.reject(error());
   }
 }
 
@@ -485,4 +487,4 @@ const ROUTE_REFRESH_TIMEOUT_MS = 1_000;
  * PD's Go client retries every 100 ms. This backoff grows to avoid a retry storm, but stays short, because
  * callers with short deadlines can join at any time.
  */
-const RETRY_BACKOFF: BackoffKind = { baseMs: 100, capMs: 500, jitter: "equal", exhausted: "connection" };
+const RETRY_BACKOFF: BackoffConfig = { baseMs: 100, capMs: 500, jitter: "equal", exhausted: "connection" };

@@ -27,7 +27,7 @@ export const BOOL: RecordCodec<boolean> = {
 
 export const BYTES: RecordCodec<Uint8Array> = {
   write: (writer, value) => writer.bytes(value),
-  read: (reader) => reader.ownBytes(),
+  read: (reader) => reader.copyBytes(),
 };
 
 /** Like `BYTES`, but decodes without copying. This is faster, but keeps the whole read buffer in memory. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../../config/checks.ts";
+import { checkNames, optionNames } from "../../config/checks.ts";
 
 /** Change feed (CDC) faults to inject. Fractions range from 0 to 1. */
 export interface FeedFaults {
@@ -32,7 +32,7 @@ export function checkFeedFaults(faults: FeedFaults): FeedFaults {
   return faults;
 }
 
-const FAULT_NAMES = namesOf<FeedFaults>({
+const FAULT_NAMES = optionNames<FeedFaults>({
   scanMs: true,
   repeats: true,
   fallbacks: true,

@@ -99,8 +99,8 @@ function decodeRewriteRule(data: Uint8Array): RewriteRule {
     const outerEnd = reader.enter();
     while (reader.pos < reader.end) {
       const innerTag = reader.tag();
-      if (innerTag >>> 3 === 1) oldPrefix = reader.ownBytes();
-      else if (innerTag >>> 3 === 2) newPrefix = reader.ownBytes();
+      if (innerTag >>> 3 === 1) oldPrefix = reader.copyBytes();
+      else if (innerTag >>> 3 === 2) newPrefix = reader.copyBytes();
       else reader.skip(innerTag);
     }
     reader.leave(outerEnd);

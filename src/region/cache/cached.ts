@@ -130,11 +130,11 @@ export class CachedRegions {
         region.setLeader((region.leaderIndex + 1) % region.peerCount);
       }
     }
-    for (const old of removed) {
-      this.#lru.remove(old);
-      if (!keepsReplaced) old.invalidate("other");
+    for (const oldRegion of removed) {
+      this.#lru.remove(oldRegion);
+      if (!keepsReplaced) oldRegion.invalidate("other");
     }
-    region.expiresAt = this.#expiry();
+    region.expiresAt = this.#nextExpiresAt();
     this.#lru.add(region);
     this.#evict();
     this.#startSweep();
@@ -147,11 +147,11 @@ export class CachedRegions {
    */
   renew(region: Region): boolean {
     const cached = this.#index.byId(region.id);
-    const isSame = cached?.isValid === true && cached.isSameVersion(region) &&
+    const isUnchanged = cached?.isValid === true && cached.isSameVersion(region) &&
       cached.leaderId === region.leaderId && cached.reload === "none" && !cached.mustExpire;
-    if (cached !== undefined && isSame) {
+    if (cached !== undefined && isUnchanged) {
       this.#nowMs = this.#options.environment.clock.now();
-      cached.expiresAt = this.#expiry();
+      cached.expiresAt = this.#nextExpiresAt();
       return true;
     }
     const { regionCacheBytes } = this.#options.settings;
@@ -202,14 +202,14 @@ export class CachedRegions {
     const nowMs = this.#nowMs;
     if (region.expiresAt <= nowMs || region.reload === "on-access") return false;
     if (!region.mustExpire && region.expiresAt < nowMs + this.#options.settings.regionCacheTtlMs) {
-      region.expiresAt = this.#expiry();
+      region.expiresAt = this.#nextExpiresAt();
     }
     this.#lru.touch(region);
     return true;
   }
 
   // Jittered, so that regions loaded together do not expire together.
-  #expiry(): number {
+  #nextExpiresAt(): number {
     const { regionCacheTtlMs } = this.#options.settings;
     return this.#nowMs + regionCacheTtlMs * (1 + TTL_JITTER * this.#options.environment.random.next());
   }

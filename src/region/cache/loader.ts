@@ -8,7 +8,7 @@ import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { isTiFlash } from "../../pd/metadata/region.ts";
 import { type MetaOptions, type MetaSource, PD_ATTEMPTS, type PeerMeta, type RegionMeta } from "./meta.ts";
-import { leaderIndexIn, type PeerInit, peerOf, Region } from "./region.ts";
+import { findLeaderIndex, type PeerInit, Region, toPeerInit } from "./region.ts";
 import type { StoreCache } from "./stores.ts";
 
 export interface RegionLoaderOptions {
@@ -61,7 +61,7 @@ export class RegionLoader {
   async byEnd(key: Uint8Array, options: RegionLoadOptions): Promise<Region> {
     const { meta: source } = this.#options;
     const meta = await this.#observedLoad("end key", options, async (metaOptions) => {
-      if (key.length === 0) return await lastRegion(source, metaOptions);
+      if (key.length === 0) return await loadLastRegion(source, metaOptions);
       const candidate = await source.regionByKey(key, metaOptions);
       // An exclusive end on a region boundary belongs to the previous region.
       return candidate !== undefined && equalBytes(candidate.start, key)
@@ -144,11 +144,11 @@ export class RegionLoader {
       (peer.id === meta.leader?.id || !peer.isWitness) && !this.#isTiFlash(peer)
     );
     const livePeers = eligiblePeers.filter((peer) => !meta.downPeers.includes(peer.id));
-    let peers = this.#peersOf(livePeers);
+    let peers = this.#buildPeers(livePeers);
     // After a full cluster restart, PD briefly reports every peer as down.
-    if (peers.length === 0) peers = this.#peersOf(eligiblePeers);
+    if (peers.length === 0) peers = this.#buildPeers(eligiblePeers);
     if (peers.length === 0) return undefined;
-    const region = new Region({ meta, peers, leaderIndex: leaderIndexIn(peers, meta.leader) });
+    const region = new Region({ meta, peers, leaderIndex: findLeaderIndex(peers, meta.leader) });
     // An omitted peer may recover, so the entry must eventually be reloaded.
     if (peers.length < eligiblePeers.length) region.mustExpire = true;
     return region;
@@ -160,11 +160,11 @@ export class RegionLoader {
     return store !== undefined && isTiFlash(store);
   }
 
-  #peersOf(metas: readonly PeerMeta[]): PeerInit[] {
+  #buildPeers(metas: readonly PeerMeta[]): PeerInit[] {
     const peers: PeerInit[] = [];
     for (const meta of metas) {
       const store = this.#options.stores.peek(meta.storeId);
-      if (store?.hasAddress === true) peers.push(peerOf(meta, store));
+      if (store?.hasAddress === true) peers.push(toPeerInit(meta, store));
     }
     return peers;
   }
@@ -206,7 +206,7 @@ export class RegionLoader {
 }
 
 // PD cannot look up the last region directly, so start at a very large key and walk forward.
-async function lastRegion(source: MetaSource, options: MetaOptions): Promise<RegionMeta | undefined> {
+async function loadLastRegion(source: MetaSource, options: MetaOptions): Promise<RegionMeta | undefined> {
   let meta = await source.regionByKey(HIGH_KEY, options);
   while (meta !== undefined && meta.end.length > 0) meta = await source.regionByKey(meta.end, options);
   return meta;

@@ -395,12 +395,12 @@ export class Region extends PackedRange {
   }
 }
 
-export function peerOf(meta: PeerMeta, store: CachedStore): PeerInit {
+export function toPeerInit(meta: PeerMeta, store: CachedStore): PeerInit {
   return { id: meta.id, peer: store.asPeer(meta) };
 }
 
 /** Returns the leader's index, or 0 if it is not among the peers. */
-export function leaderIndexIn(peers: readonly PeerInit[], leader: PeerMeta | undefined): number {
+export function findLeaderIndex(peers: readonly PeerInit[], leader: PeerMeta | undefined): number {
   const index = leader === undefined ? -1 : peers.findIndex((peer) => peer.id === leader.id);
   return Math.max(0, index);
 }

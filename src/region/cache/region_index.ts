@@ -31,7 +31,7 @@ export class RegionIndex {
   find(key: Uint8Array): Region | undefined {
     const last = this.#lastHit;
     if (last !== undefined && last.contains(key)) return last;
-    const { regions } = this.#pages[this.#pageOf(key, INCLUSIVE)] as RegionPage;
+    const { regions } = this.#pages[this.#findPage(key, INCLUSIVE)] as RegionPage;
     const count = countBefore(regions, key, INCLUSIVE);
     const region = regions[count - 1];
     // The next region starts after the key, so the end comparison is needed only if there may be a gap.
@@ -77,9 +77,9 @@ export class RegionIndex {
       return undefined;
     }
     const start = region.startView;
-    const left = this.#findPrevious(start, EXCLUSIVE);
-    const overlapsLeft = left?.endsAfter(start) === true;
-    if (overlapsLeft && left.version > region.version) return undefined;
+    const leftNeighbor = this.#findPrevious(start, EXCLUSIVE);
+    const overlapsLeft = leftNeighbor?.endsAfter(start) === true;
+    if (overlapsLeft && leftNeighbor.version > region.version) return undefined;
     const replaced: Region[] = [];
     let next = this.#findNext(start, EXCLUSIVE);
     while (next !== undefined && region.endsAfter(next.startView)) {
@@ -87,8 +87,8 @@ export class RegionIndex {
       replaced.push(next);
       next = this.#findNext(next.startView, INCLUSIVE);
     }
-    for (const old of replaced) this.remove(old);
-    if (overlapsLeft) left.isShadowed = true;
+    for (const oldRegion of replaced) this.remove(oldRegion);
+    if (overlapsLeft) leftNeighbor.isShadowed = true;
     this.#add(region);
     this.#lastHit = undefined;
     return replaced;
@@ -98,7 +98,7 @@ export class RegionIndex {
     if (this.#byId.get(region.compactId) === region) this.#byId.delete(region.compactId);
     this.#lastHit = undefined;
     const start = region.startView;
-    const pageIndex = this.#pageOf(start, INCLUSIVE);
+    const pageIndex = this.#findPage(start, INCLUSIVE);
     const page = this.#pages[pageIndex] as RegionPage;
     const index = countBefore(page.regions, start, EXCLUSIVE);
     if (page.regions[index] !== region) return;
@@ -109,7 +109,7 @@ export class RegionIndex {
 
   /** Returns up to `count` regions that start at or after `start`, in key order. */
   from(start: Uint8Array, count: number): Region[] {
-    let pageIndex = this.#pageOf(start, EXCLUSIVE);
+    let pageIndex = this.#findPage(start, EXCLUSIVE);
     const { regions } = this.#pages[pageIndex] as RegionPage;
     const index = countBefore(regions, start, EXCLUSIVE);
     const result = regions.slice(index, index + count);
@@ -129,7 +129,7 @@ export class RegionIndex {
 
   #add(region: Region): void {
     const start = region.startView;
-    const pageIndex = this.#pageOf(start, EXCLUSIVE);
+    const pageIndex = this.#findPage(start, EXCLUSIVE);
     const page = this.#pages[pageIndex] as RegionPage;
     const index = countBefore(page.regions, start, EXCLUSIVE);
     page.insert(index, region);
@@ -143,19 +143,19 @@ export class RegionIndex {
 
   /** Returns the last region that starts before the key (or at it, with `INCLUSIVE`). */
   #findPrevious(key: Uint8Array, bound: Bound): Region | undefined {
-    const { regions } = this.#pages[this.#pageOf(key, bound)] as RegionPage;
+    const { regions } = this.#pages[this.#findPage(key, bound)] as RegionPage;
     return regions[countBefore(regions, key, bound) - 1];
   }
 
   /** Returns the successor of the region that `#findPrevious()` returns. */
   #findNext(key: Uint8Array, bound: Bound): Region | undefined {
-    const pageIndex = this.#pageOf(key, bound);
+    const pageIndex = this.#findPage(key, bound);
     const { regions } = this.#pages[pageIndex] as RegionPage;
     return regions[countBefore(regions, key, bound)] ?? this.#pages[pageIndex + 1]?.regions[0];
   }
 
   /** Returns the last page that starts before the key (or at it, with `INCLUSIVE`), or else 0. */
-  #pageOf(key: Uint8Array, bound: Bound): number {
+  #findPage(key: Uint8Array, bound: Bound): number {
     const pages = this.#pages;
     let low = 0;
     let high = pages.length;

@@ -36,7 +36,7 @@ export class RegionCache {
   readonly #batch = new MissBatch((keys) => this.#loadKeys(keys));
   /** Regions that recently got EpochNotMatch, by ID. */
   readonly #staleEpochs = new Map<bigint, Region>();
-  #prefetching: Promise<void> | undefined;
+  #prefetch: Promise<void> | undefined;
   #shared: SharedRegions | undefined;
 
   constructor(options: RegionCacheOptions) {
@@ -95,7 +95,7 @@ export class RegionCache {
     operation: Operation,
     { limit = Infinity }: { readonly limit?: number } = {},
   ): Promise<Region[]> {
-    if (this.#prefetching !== undefined) await this.#awaitPrefetch(this.#prefetching, operation);
+    if (this.#prefetch !== undefined) await this.#awaitPrefetch(this.#prefetch, operation);
     const regions: Region[] = [];
     let cursor = range.start;
     while (!isEmptyRange({ start: cursor, end: range.end }) && regions.length < limit) {
@@ -115,17 +115,17 @@ export class RegionCache {
 
   /** Groups keys by region. Each index appears in exactly one group, in input order. */
   async groupKeys(keys: readonly Uint8Array[], operation: Operation): Promise<KeyGroup[]> {
-    if (this.#prefetching !== undefined) await this.#awaitPrefetch(this.#prefetching, operation);
+    if (this.#prefetch !== undefined) await this.#awaitPrefetch(this.#prefetch, operation);
     const groups = new Map<Region, KeyGroup>();
-    let missing = this.#group(keys, keys.keys(), groups);
-    while (missing.length > 1) {
-      const points = samplePointRanges(missing.map((index) => keys[index] as Uint8Array));
-      await this.#loadRanges(points, points.length, operation);
-      const previous = missing.length;
-      missing = this.#group(keys, missing, groups);
-      if (missing.length === previous) break;
+    let missedIndexes = this.#group(keys, keys.keys(), groups);
+    while (missedIndexes.length > 1) {
+      const pointRanges = samplePointRanges(missedIndexes.map((index) => keys[index] as Uint8Array));
+      await this.#loadRanges(pointRanges, pointRanges.length, operation);
+      const previous = missedIndexes.length;
+      missedIndexes = this.#group(keys, missedIndexes, groups);
+      if (missedIndexes.length === previous) break;
     }
-    for (const index of missing) {
+    for (const index of missedIndexes) {
       addToGroup(groups, await this.locate(keys[index] as Uint8Array, operation), index);
     }
     return [...groups.values()];
@@ -135,11 +135,11 @@ export class RegionCache {
   prefetch(signal: AbortSignal, shared?: SharedRegions): void {
     this.#shared = shared;
     const options = { signal, leaderOnly: false, missReason: "missing", shared };
-    this.#prefetching = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
+    this.#prefetch = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
       .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
       // Ignore the error: if it persists, the next lookup reports it.
       .catch(() => {})
-      .finally(() => this.#prefetching = undefined);
+      .finally(() => this.#prefetch = undefined);
   }
 
   /**
@@ -147,7 +147,7 @@ export class RegionCache {
    */
   async refresh(signal: AbortSignal): Promise<boolean> {
     let start = EMPTY;
-    let hasRoom = true;
+    let fitsInCache = true;
     do {
       const page = [{ start, end: EMPTY }];
       const { regions } = await this.#loader.byRanges(page, REFRESH_LIMIT, { signal, leaderOnly: false });
@@ -158,10 +158,10 @@ export class RegionCache {
           `Cannot refresh regions: PD has none from ${hex(start)} on`,
         );
       }
-      for (const region of regions) hasRoom = this.#cached.renew(region) && hasRoom;
+      for (const region of regions) fitsInCache = this.#cached.renew(region) && fitsInCache;
       start = last.end;
     } while (start.length > 0 && !this.#cached.isClosed);
-    return hasRoom;
+    return fitsInCache;
   }
 
   /**
@@ -219,13 +219,13 @@ export class RegionCache {
     if (this.#shared?.regions?.some(({ id }) => id === region.id)) delete this.#shared.regions;
   }
 
-  #awaitPrefetch(prefetching: Promise<void>, operation: Operation): Promise<void> {
-    return operation.during("region", () => operation.deadline.race(prefetching, "load regions"));
+  #awaitPrefetch(prefetch: Promise<void>, operation: Operation): Promise<void> {
+    return operation.during("region", () => operation.deadline.race(prefetch, "load regions"));
   }
 
   async #loadOnMiss(lookup: Lookup, operation: Operation): Promise<Region> {
-    if (this.#prefetching !== undefined) {
-      await this.#awaitPrefetch(this.#prefetching, operation);
+    if (this.#prefetch !== undefined) {
+      await this.#awaitPrefetch(this.#prefetch, operation);
       const hit = lookup.peek();
       if (hit !== undefined) return hit;
     }
@@ -248,8 +248,8 @@ export class RegionCache {
         // The shared load was for another key in the same gap. The remaining waiters may span several
         // regions, so batch their keys.
         if (lookup.key !== undefined) {
-          const batched = this.#batch.add(lookup.key);
-          await operation.during("region", () => operation.deadline.race(batched, "load a region"));
+          const batchLoad = this.#batch.add(lookup.key);
+          await operation.during("region", () => operation.deadline.race(batchLoad, "load a region"));
         }
       } catch (error) {
         if (operation.deadline.isExpired()) throw error;
@@ -330,13 +330,13 @@ export class RegionCache {
     indexes: Iterable<number>,
     groups: Map<Region, KeyGroup>,
   ): number[] {
-    const missing: number[] = [];
+    const missedIndexes: number[] = [];
     for (const index of indexes) {
       const region = this.peek(keys[index] as Uint8Array);
-      if (region === undefined) missing.push(index);
+      if (region === undefined) missedIndexes.push(index);
       else addToGroup(groups, region, index);
     }
-    return missing;
+    return missedIndexes;
   }
 }
 
@@ -369,16 +369,16 @@ function addToGroup(groups: Map<Region, KeyGroup>, region: Region, index: number
 // Samples sorted single-key ranges evenly from the keys, since adjacent keys often share a region.
 function samplePointRanges(keys: readonly Uint8Array[]): KeyRange[] {
   const sorted = [...keys].sort(compareBytes);
-  const points: KeyRange[] = [];
+  const pointRanges: KeyRange[] = [];
   const step = Math.max(1, sorted.length / SCAN_LIMIT);
   for (let position = 0; position < sorted.length; position += step) {
     const start = sorted[Math.floor(position)] as Uint8Array;
-    const previous = points[points.length - 1];
+    const previous = pointRanges[pointRanges.length - 1];
     if (previous === undefined || compareBytes(previous.start, start) < 0) {
-      points.push({ start, end: keyAfter(start) });
+      pointRanges.push({ start, end: keyAfter(start) });
     }
   }
-  return points;
+  return pointRanges;
 }
 
 /**

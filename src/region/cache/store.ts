@@ -80,7 +80,7 @@ export class CachedStore {
   }
 
   /** Changes state if `TRANSITIONS` allows it, and returns whether it did. */
-  moveTo(state: CachedStoreState): boolean {
+  transition(state: CachedStoreState): boolean {
     const allowed: readonly CachedStoreState[] = TRANSITIONS[this.#state];
     if (!allowed.includes(state)) return false;
     this.#state = state;

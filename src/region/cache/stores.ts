@@ -42,9 +42,9 @@ export interface SharedStores {
 export class StoreCache {
   readonly #options: StoreCacheOptions;
   readonly #stores = new Map<bigint, CachedStore>();
-  readonly #resolving = new SingleFlight<bigint, CachedStore>();
-  readonly #listing = new SingleFlight<"stores", void>();
-  readonly #probing = new SingleFlight<CachedStore, Liveness>();
+  readonly #resolveFlights = new SingleFlight<bigint, CachedStore>();
+  readonly #listFlights = new SingleFlight<"stores", void>();
+  readonly #probeFlights = new SingleFlight<CachedStore, Liveness>();
   readonly #healthChecks = new Map<CachedStore, () => void>();
   readonly #background: Background;
   #isRefreshing = false;
@@ -94,7 +94,7 @@ export class StoreCache {
     const isUnknown = (id: bigint): boolean => this.peek(id) === undefined;
     let ids = [...storeIds].filter(isUnknown);
     const exceedsThreshold = ids.length > GET_ALL_STORES_THRESHOLD;
-    if (exceedsThreshold || this.#listing.size > 0) {
+    if (exceedsThreshold || this.#listFlights.size > 0) {
       await this.#list(deadline).catch((error) => {
         // A small number of stores can still be resolved individually.
         if (exceedsThreshold) throw error;
@@ -122,7 +122,7 @@ export class StoreCache {
 
   /** Reloads a store in the background, after a response suggested that its metadata changed. */
   markNeedsCheck(store: CachedStore): void {
-    if (!store.moveTo("needs-check")) return;
+    if (!store.transition("needs-check")) return;
     delete this.#shared?.stores;
     const reload = async (signal: AbortSignal): Promise<void> => {
       await this.#loadStore(store.id, this.#deadline(signal));
@@ -156,7 +156,7 @@ export class StoreCache {
     { keepsEpoch = false }: { readonly keepsEpoch?: boolean } = {},
   ): Promise<Liveness> {
     if (store.liveness !== "reachable") return store.liveness;
-    const liveness = await this.#probing.run(store, {
+    const liveness = await this.#probeFlights.run(store, {
       deadline,
       action: `check the liveness of store ${store.id}`,
       run: (signal) => this.#probe(store, signal),
@@ -195,21 +195,21 @@ export class StoreCache {
     const store = this.#stores.get(storeId);
     // Keep no state for healthy stores.
     if (store === undefined || (score <= 1 && store.scores === undefined)) return;
-    const scores = this.#scoresOf(store);
+    const scores = this.#getOrCreateScores(store);
     scores.report(score, this.#now());
     this.#emitScores(store, scores);
   }
 
   /** Records a read's latency for the store's slow score. */
   recordRead(store: CachedStore, durationMs: number): void {
-    const scores = this.#scoresOf(store);
+    const scores = this.#getOrCreateScores(store);
     scores.record(durationMs, this.#now());
     this.#emitScores(store, scores);
   }
 
   /** Makes replica reads avoid the store until its score decays. */
   markSlow(store: CachedStore): void {
-    const scores = this.#scoresOf(store);
+    const scores = this.#getOrCreateScores(store);
     scores.markSlow(this.#now());
     this.#emitScores(store, scores);
   }
@@ -229,7 +229,7 @@ export class StoreCache {
     if (changes !== undefined) observe({ type: "store-slowness", storeId, address, ...changes });
   }
 
-  #scoresOf(store: CachedStore): SlowScores {
+  #getOrCreateScores(store: CachedStore): SlowScores {
     return store.scores ??= new SlowScores(this.#now());
   }
 
@@ -239,11 +239,11 @@ export class StoreCache {
 
   #list(deadline: Deadline, shared?: SharedStores): Promise<void> {
     const run = async (signal: AbortSignal): Promise<void> => void await this.#loadAllStores(signal, shared);
-    return this.#listing.run("stores", { deadline, action: "look up the stores", run });
+    return this.#listFlights.run("stores", { deadline, action: "look up the stores", run });
   }
 
   async #loadStore(storeId: bigint, deadline: Deadline): Promise<CachedStore> {
-    return await this.#resolving.run(storeId, {
+    return await this.#resolveFlights.run(storeId, {
       deadline,
       action: `look up store ${storeId}`,
       run: async (signal) => {
@@ -260,7 +260,7 @@ export class StoreCache {
     if (!this.#isRefreshing) this.#startRefreshing();
     const oldAddress = store.address;
     if (meta === undefined || meta.state === "tombstone") {
-      if (store.moveTo("tombstone")) {
+      if (store.transition("tombstone")) {
         store.epoch++;
         this.#stopHealthCheck(store);
         observe({ type: "store", storeId, state: "removed", address: oldAddress });
@@ -277,7 +277,7 @@ export class StoreCache {
       closeAddress(oldAddress);
       if (this.#healthChecks.has(store)) this.#startHealthCheck(store, 0);
     }
-    store.moveTo("resolved");
+    store.transition("resolved");
     return store;
   }
 

@@ -40,7 +40,7 @@ export async function applyEffect(
       replica.isNotLeader = true;
       const index = region.indexOfPeer(leader);
       regions.updateLeader(region, index);
-      selector.onLeaderKnown(index);
+      selector.onLeaderHint(index);
       return;
     }
     case "leader-once":

@@ -113,7 +113,7 @@ export interface RegionErrorRule {
    * either applied or dropped, but the client cannot tell which. `late` means that the write can have been
    * committed only if the error arrives after an election timeout; usually it was never proposed.
    */
-  readonly mayBeCommitted?: "always" | "late";
+  readonly commitRisk?: "always" | "late";
   /** The error carries the current regions, so the lookup needs no backoff. */
   readonly hasRegions?: true;
   /** The error kind if the request fails with this error. */
@@ -121,7 +121,7 @@ export interface RegionErrorRule {
 }
 
 /** Returns the name of the `errorpb.Error` field that is set, or `name` if there is only a message. */
-export function fieldOf(error: RegionError, name: RegionErrorName): string {
+export function errorFieldName(error: RegionError, name: RegionErrorName): string {
   for (const [field, value] of Object.entries(error)) {
     if (typeof value === "object" && value !== null && !field.startsWith("$")) return field;
   }
@@ -155,7 +155,7 @@ export function classify(error: RegionError, context: RegionErrorContext): Regio
  */
 export const REGION_ERRORS = {
   undeterminedWrite: {
-    is: (e, f) => e.undeterminedResult !== undefined && f.isWrite,
+    is: (e, ctx) => e.undeterminedResult !== undefined && ctx.isWrite,
     effect: "none",
     next: "fatal",
     kind: "undetermined",
@@ -167,20 +167,20 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   notLeaderHinted: {
-    is: (e, f) => e.notLeader !== undefined && f.hint === "usable",
+    is: (e, ctx) => e.notLeader !== undefined && ctx.hint === "usable",
     effect: "switch-leader",
     next: "next-replica",
     kind: "region-unavailable",
   },
   // A hibernated Raft group elects a new leader only after a follower receives a request, so try a follower.
   notLeaderHintUnreachable: {
-    is: (e, f) => e.notLeader !== undefined && f.hint === "unreachable",
+    is: (e, ctx) => e.notLeader !== undefined && ctx.hint === "unreachable",
     effect: "flag-not-leader",
     next: "next-replica",
     kind: "region-unavailable",
   },
   notLeaderHintUnknown: {
-    is: (e, f) => e.notLeader !== undefined && f.hint === "unknown",
+    is: (e, ctx) => e.notLeader !== undefined && ctx.hint === "unknown",
     effect: "flag-not-leader",
     invalidates: "store-not-found",
     next: "relocate",
@@ -221,7 +221,7 @@ export const REGION_ERRORS = {
   // lagging follower can therefore return FlashbackInProgress after the flashback has finished, even where it
   // would otherwise return NotLeader.
   flashbackOnReplica: {
-    is: (e, f) => e.FlashbackInProgress !== undefined && f.isFollower,
+    is: (e, ctx) => e.FlashbackInProgress !== undefined && ctx.isFollower,
     effect: "leader-mode",
     next: "next-replica",
     kind: "region-unavailable",
@@ -239,10 +239,10 @@ export const REGION_ERRORS = {
     kind: "server",
   },
   regionNotFoundOnReplica: {
-    is: (e, f) => e.regionNotFound !== undefined && f.isLeaderUntried,
+    is: (e, ctx) => e.regionNotFound !== undefined && ctx.isLeaderUntried,
     effect: "leader-once",
     invalidates: "region-not-found",
-    mayBeCommitted: "late",
+    commitRisk: "late",
     next: "next-replica",
     kind: "region-unavailable",
   },
@@ -250,7 +250,7 @@ export const REGION_ERRORS = {
     is: (e) => e.regionNotFound !== undefined,
     effect: "none",
     invalidates: "region-not-found",
-    mayBeCommitted: "late",
+    commitRisk: "late",
     next: "relocate",
     kind: "region-unavailable",
   },
@@ -262,14 +262,14 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   epochNotMatchEmpty: {
-    is: (e, f) => e.epochNotMatch !== undefined && f.epochs === "none",
+    is: (e, ctx) => e.epochNotMatch !== undefined && ctx.epochs === "none",
     effect: "none",
     invalidates: "epoch-not-match",
     next: "relocate",
     kind: "region-unavailable",
   },
   epochNotMatchBehind: {
-    is: (e, f) => e.epochNotMatch !== undefined && f.epochs === "behind",
+    is: (e, ctx) => e.epochNotMatch !== undefined && ctx.epochs === "behind",
     effect: "none",
     backoff: "regionMiss",
     next: "same",
@@ -289,8 +289,8 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   serverIsBusyDeadline: {
-    is: (e, f) =>
-      e.serverIsBusy !== undefined && f.hasReadTimeout && includes(e.serverIsBusy.reason, MESSAGES.busy),
+    is: (e, ctx) =>
+      e.serverIsBusy !== undefined && ctx.hasReadTimeout && includes(e.serverIsBusy.reason, MESSAGES.busy),
     effect: "flag-deadline",
     next: "next-replica",
     kind: "server-busy",
@@ -298,7 +298,8 @@ export const REGION_ERRORS = {
   // The read's own busy threshold caused the rejection, so retry without backoff, on another replica or
   // without the threshold. client-go backs off for 2 s.
   serverIsBusyForRead: {
-    is: (e, f) => e.serverIsBusy !== undefined && e.serverIsBusy.estimatedWaitMs > 0 && f.hasBusyThreshold,
+    is: (e, ctx) =>
+      e.serverIsBusy !== undefined && e.serverIsBusy.estimatedWaitMs > 0 && ctx.hasBusyThreshold,
     effect: "flag-busy",
     next: "next-replica",
     kind: "server-busy",
@@ -324,7 +325,7 @@ export const REGION_ERRORS = {
     is: (e) => e.staleCommand !== undefined,
     effect: "none",
     backoff: "staleCommand",
-    mayBeCommitted: "always",
+    commitRisk: "always",
     next: "next-replica",
     kind: "region-unavailable",
   },
@@ -376,7 +377,7 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   deadlineExceeded: {
-    is: (e, f) => f.hasReadTimeout && includes(e.message, MESSAGES.deadline),
+    is: (e, ctx) => ctx.hasReadTimeout && includes(e.message, MESSAGES.deadline),
     effect: "flag-deadline",
     next: "next-replica",
     kind: "timeout",

@@ -31,8 +31,8 @@ export function regionErrorOf(
   if (firstError === undefined || firstError === "") return undefined;
   const text = typeof firstError === "string" ? firstError : firstError.abort;
   if (text === undefined || text === "" || command.quirks.hasOpaqueErrors) return undefined;
-  const match = KNOWN_MESSAGES.find(({ words }) => words.some((substring) => text.includes(substring)));
-  return match === undefined ? undefined : create(compact.errorpb_Error, match.errorOf(text));
+  const match = KNOWN_MESSAGES.find(({ patterns }) => patterns.some((substring) => text.includes(substring)));
+  return match === undefined ? undefined : create(compact.errorpb_Error, match.toError(text));
 }
 
 /** Returns the response's `error` field if it is a non-empty string. */
@@ -43,23 +43,23 @@ export function textErrorOf(response: unknown): string | undefined {
 
 interface KnownMessage {
   /** Substrings of the error's `Display` form, and of the `Debug` form that key errors use. */
-  readonly words: readonly string[];
-  readonly errorOf: (text: string) => MessageInitShape<typeof compact.errorpb_Error>;
+  readonly patterns: readonly string[];
+  readonly toError: (text: string) => MessageInitShape<typeof compact.errorpb_Error>;
 }
 
 /** Errors that TiKV returns as strings instead of region errors (`src/storage/errors.rs` at 8e964719). */
 const KNOWN_MESSAGES: readonly KnownMessage[] = [
   // An API V2 raw write could not get a timestamp from PD (`get_causal_ts`). Nothing was written.
-  { words: ["Fail to get ts"], errorOf: (message) => ({ message }) },
+  { patterns: ["Fail to get ts"], toError: (message) => ({ message }) },
   // Taking the snapshot timed out because the region has no leader with a quorum (`snapshot` in
   // `components/tikv_kv/src/lib.rs`). The snapshot is taken before any write, so nothing was written.
   {
-    words: ["timeout after ", "Error(Timeout("],
-    errorOf: (text) => ({ message: `Deadline is exceeded: ${text}` }),
+    patterns: ["timeout after ", "Error(Timeout("],
+    toError: (text) => ({ message: `Deadline is exceeded: ${text}` }),
   },
   // The store is shutting down with the write in flight.
   {
-    words: ["undetermined write result", "stale command"],
-    errorOf: (message) => ({ message, undeterminedResult: { message } }),
+    patterns: ["undetermined write result", "stale command"],
+    toError: (message) => ({ message, undeterminedResult: { message } }),
   },
 ];

@@ -10,11 +10,11 @@ import { GRPC, RpcError } from "../../rpc/grpc_status.ts";
  */
 export type FailureAction = "probe" | "fatal";
 
-export function actionOfFailure(error: unknown): FailureAction {
+export function classifySendError(error: unknown): FailureAction {
   if (!TikvError.is(error)) return "fatal";
   // A gRPC status from the store that may be transient.
   if (error.kind === "server" && error instanceof RpcError && TRANSIENT_CODES.has(error.code)) return "probe";
-  return ACTION_OF_KIND[error.kind];
+  return ACTION_BY_KIND[error.kind];
 }
 
 /** Returns whether the RPC was cancelled, but not by the caller. */
@@ -22,7 +22,7 @@ export function isCancelledByPeer(error: unknown): error is RpcError {
   return error instanceof RpcError && error.code === GRPC.CANCELLED && error.origin !== "caller";
 }
 
-const ACTION_OF_KIND: Readonly<Record<ErrorKind, FailureAction>> = {
+const ACTION_BY_KIND: Readonly<Record<ErrorKind, FailureAction>> = {
   "connection": "probe",
   // The per-attempt timeout. The caller has already checked the operation's deadline.
   "timeout": "probe",

@@ -10,7 +10,7 @@ import { textErrorOf } from "./response_error.ts";
  */
 export interface UndeterminedProposal {
   readonly command: Pick<Descriptor<unknown, unknown>, "name" | "isIdempotent">;
-  readonly mayBeCommitted: "always" | "late";
+  readonly commitRisk: "always" | "late";
   /** Time since the attempt was sent. */
   readonly elapsedMs: number;
   readonly cause: unknown;
@@ -25,9 +25,9 @@ export interface UndeterminedProposal {
  * at least one election timeout. An earlier error therefore means that the write was not committed.
  */
 export function onUndeterminedProposal(proposal: UndeterminedProposal, operation: Operation): void {
-  const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;
+  const { command, commitRisk, elapsedMs, cause, context } = proposal;
   operation.markUndetermined("lost-proposal");
-  if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < MIN_ELECTION_TIMEOUT_MS)) return;
+  if (command.isIdempotent || (commitRisk === "late" && elapsedMs < MIN_ELECTION_TIMEOUT_MS)) return;
   throw new UndeterminedError(
     `Outcome of ${command.name} is undetermined: the region could not confirm the write`,
     {

@@ -3,7 +3,7 @@
 // replica reads go to the replica with the highest score.
 
 import type { Random } from "../../async/time/clock.ts";
-import { BACKOFF_KINDS, type BackoffName } from "../../async/operation/backoff.ts";
+import { BACKOFF_CONFIGS, type BackoffName } from "../../async/operation/backoff.ts";
 import type { ReadType, Region } from "../cache/region.ts";
 import { type CachedStore, isStale, type RegionPeer } from "../cache/store.ts";
 
@@ -132,7 +132,7 @@ export class ReplicaSelector {
   readonly #options: SelectorOptions;
   readonly #replicas: readonly Replica[];
   #state: SelectorState = "leader";
-  #hadSuspect = false;
+  #hasProbedSuspect = false;
   // Disables follower reads.
   #isLeaderOnly = false;
   #readsReplicas: boolean;
@@ -178,7 +178,7 @@ export class ReplicaSelector {
   next(): ReplicaTarget | undefined {
     const { leader } = this;
     const { route } = this.#options;
-    if (this.#replicas.some((replica) => isOutdated(replica, leader))) this.#region.reloadLater();
+    if (this.#replicas.some((replica) => needsReload(replica, leader))) this.#region.reloadLater();
     if (route !== undefined && this.#readsReplicas) return this.#nextForRead(route);
     if (this.#options.allowForwarding) {
       if (leader.peer.store.liveness === "reachable" || leader.isNotLeader) {
@@ -189,13 +189,15 @@ export class ReplicaSelector {
       }
     }
     if (isLeaderCandidate(leader) && !leader.isSuspect) {
-      const idle = this.#pickIdle(leader);
-      return idle === undefined ? this.#transition("leader", leader) : this.#transition("replica-read", idle);
+      const idleReplica = this.#pickIdle(leader);
+      return idleReplica === undefined
+        ? this.#transition("leader", leader)
+        : this.#transition("replica-read", idleReplica);
     }
     const follower = this.#pickFollower();
     if (leader.isSuspect && isLeaderCandidate(leader)) {
-      if (follower !== undefined && !this.#hadSuspect) {
-        this.#hadSuspect = true;
+      if (follower !== undefined && !this.#hasProbedSuspect) {
+        this.#hasProbedSuspect = true;
         return this.#transition("suspect", follower);
       }
       // No peer reported another leader, so retry this one.
@@ -215,7 +217,7 @@ export class ReplicaSelector {
   }
 
   /** Handles a leader hint from NotLeader. */
-  onLeaderKnown(index: number): void {
+  onLeaderHint(index: number): void {
     const replica = this.#replicas[index];
     if (replica === undefined) return;
     // Each hint grants the leader one more attempt. Retries stay bounded, because each follower is tried only
@@ -244,7 +246,7 @@ export class ReplicaSelector {
    * Raft group.
    */
   suspect(replica: Replica): void {
-    if (replica !== this.leader || this.#hadSuspect) return;
+    if (replica !== this.leader || this.#hasProbedSuspect) return;
     replica.failures++;
     if (replica.failures >= SUSPECT_THRESHOLD) replica.isSuspect = true;
   }
@@ -276,8 +278,10 @@ export class ReplicaSelector {
     // Once the leader has been tried, retry lagging followers with ReadIndex. If the leader timed out or is
     // busy, ReadIndex would be slow too, so continue with stale reads.
     const keepsStaleRead = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
-    const untried = keepsStaleRead ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
-    let chosen = this.#choose(route, untried) ?? this.#choose(route);
+    const candidates = keepsStaleRead
+      ? this.#replicas.filter(({ attempts }) => attempts === 0)
+      : this.#replicas;
+    let chosen = this.#choose(route, candidates) ?? this.#choose(route);
     if (chosen === undefined && this.#disableBusyThreshold()) chosen = this.#choose(route);
     if (chosen === undefined) return this.#exhaust();
     // Unlike client-go, send a normal read to the leader. A stale read would not advance the leader's max_ts,
@@ -293,10 +297,10 @@ export class ReplicaSelector {
 
   // If every replica is busy, retry them without the threshold.
   #disableBusyThreshold(): boolean {
-    const busy = this.#replicas.filter(({ isBusy }) => isBusy);
-    if (this.#busyThresholdMs === 0 || busy.length === 0) return false;
+    const busyReplicas = this.#replicas.filter(({ isBusy }) => isBusy);
+    if (this.#busyThresholdMs === 0 || busyReplicas.length === 0) return false;
     this.#busyThresholdMs = 0;
-    for (const replica of busy) {
+    for (const replica of busyReplicas) {
       replica.isBusy = false;
       replica.attempts = 0;
     }
@@ -312,9 +316,9 @@ export class ReplicaSelector {
       isBusy || peer.store.estimatedWaitMs(nowMs) > this.#busyThresholdMs;
     if (!isBusy(leader)) return undefined;
     const candidatePeers = this.#replicas.filter((replica) => replica !== leader && !isBusy(replica));
-    const idle = this.#choose(route, candidatePeers);
-    if (idle === undefined) this.#busyThresholdMs = 0;
-    return idle;
+    const idleReplica = this.#choose(route, candidatePeers);
+    if (idleReplica === undefined) this.#busyThresholdMs = 0;
+    return idleReplica;
   }
 
   #transition(state: ReplicaTarget["state"], replica: Replica, proxy?: Replica): ReplicaTarget | undefined {
@@ -343,11 +347,11 @@ export class ReplicaSelector {
 
   // Prefers the proxy that last worked.
   #pickProxy(leader: Replica): Replica | undefined {
-    const usable = this.#replicas.filter((replica) =>
+    const candidates = this.#replicas.filter((replica) =>
       replica !== leader && replica.attempts === 0 && !isStale(replica.peer) &&
       replica.peer.store.liveness === "reachable"
     );
-    return usable.find((replica) => replica.index === this.#region.proxyIndex) ?? usable[0];
+    return candidates.find((replica) => replica.index === this.#region.proxyIndex) ?? candidates[0];
   }
 }
 
@@ -363,14 +367,14 @@ function chooseReplica(replicas: readonly Replica[], scoring: ScoringContext): R
   let bestScore = -1;
   let ties = 0;
   for (const replica of replicas) {
-    const score = scoreOf(replica, scoring);
+    const score = calculateScore(replica, scoring);
     if (score > bestScore) [bestScore, ties] = [score, 1];
     else if (score === bestScore) ties++;
   }
   if (bestScore < 0) return undefined;
   // Avoids allocating a list of ties: this runs for every replica read.
   let tiesToSkip = ties === 1 ? 0 : Math.floor(scoring.random.next() * ties);
-  return replicas.find((replica) => scoreOf(replica, scoring) === bestScore && tiesToSkip-- === 0);
+  return replicas.find((replica) => calculateScore(replica, scoring) === bestScore && tiesToSkip-- === 0);
 }
 
 function pickRandom<T>(list: readonly T[], random: Random): T | undefined {
@@ -391,26 +395,26 @@ function isCandidate(replica: Replica, { leader, route, isSlow }: ScoringContext
 const SCORE = { isUntried: 1, isWanted: 2, isPreferred: 4, isMatch: 8, isFast: 16 };
 
 // Returns -1 if the replica is not a candidate.
-function scoreOf(replica: Replica, scoring: ScoringContext): number {
+function calculateScore(replica: Replica, scoring: ScoringContext): number {
   if (!isCandidate(replica, scoring)) return -1;
   const { leader, route, isSlow } = scoring;
   const { store } = replica.peer;
   const isFast = !isSlow(store);
-  let score = replica === leader ? scoreOfLeader(route, isFast) : scoreOfFollower(route, replica.peer);
+  let score = replica === leader ? leaderScore(route, isFast) : followerScore(route, replica.peer);
   if (isMatch(store, route)) score += SCORE.isMatch;
   if (isFast) score += SCORE.isFast;
   if (replica.attempts === 0) score += SCORE.isUntried;
   return score;
 }
 
-function scoreOfLeader({ mode, labels }: ReadRoute, isFast: boolean): number {
+function leaderScore({ mode, labels }: ReadRoute, isFast: boolean): number {
   if (mode === "prefer-leader") return isFast ? SCORE.isPreferred : SCORE.isWanted;
   if (mode !== "mixed") return 0;
   // The leader needs no ReadIndex round trip, so it wins among replicas with matching labels.
   return labels.size > 0 ? SCORE.isPreferred : SCORE.isWanted;
 }
 
-function scoreOfFollower({ mode }: ReadRoute, { role }: RegionPeer): number {
+function followerScore({ mode }: ReadRoute, { role }: RegionPeer): number {
   return mode !== "learner" || role === "learner" ? SCORE.isWanted : 0;
 }
 
@@ -425,7 +429,7 @@ function readTypeOf(state: ReplicaTarget["state"]): ReadType {
 
 // Whether to schedule a region reload for a stale peer: either its store has recovered, or it was the leader
 // and a new one has probably been elected.
-function isOutdated(replica: Replica, leader: Replica): boolean {
+function needsReload(replica: Replica, leader: Replica): boolean {
   const { peer } = replica;
   return isStale(peer) && (peer.store.liveness === "reachable" || replica === leader);
 }
@@ -442,7 +446,7 @@ function hasAttemptsLeft(replica: Replica): boolean {
 }
 
 function baseMs(pending: PendingBackoff): number {
-  return BACKOFF_KINDS[pending.backoff].baseMs;
+  return BACKOFF_CONFIGS[pending.backoff].baseMs;
 }
 
 // `maxReplicaAttempt` and `maxReplicaAttemptTime` of client-go.

@@ -185,7 +185,7 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     this.#pendingCount--;
     if (this.#pendingCount === 0) {
-      this.#deadlineTimer.pause();
+      this.#deadlineTimer.unref();
       this.#wait?.cancel();
     } else if (isError && this.#queue.length > 0) this.#scheduleFlush();
     this.#owner.onSettled(entry, isError, outcome);

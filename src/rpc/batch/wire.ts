@@ -40,7 +40,7 @@ export function writeBatchRequest(
   wallMs: number,
 ): EncodedMessage {
   writer.reset();
-  writer.expect(items.reduce((sum, item) => sum + copiedBytes(item), 0));
+  writer.reserve(items.reduce((sum, item) => sum + copiedBytes(item), 0));
   const chunks: Uint8Array[] = [];
   let idBytes = 0;
   for (const { id, tag, context, body } of items) {

@@ -174,11 +174,11 @@ export function readKvs<S extends keyof PairTypes>(
 // Errors are rare, so the generated code decodes them.
 
 export function readRegionError(reader: ProtoReader): RegionError {
-  return fromBinary(compact.errorpb_Error, reader.ownBytes());
+  return fromBinary(compact.errorpb_Error, reader.copyBytes());
 }
 
 export function readKeyError(reader: ProtoReader): KeyError {
-  const error = fromBinary(compact.kvrpcpb_KeyError, reader.ownBytes());
+  const error = fromBinary(compact.kvrpcpb_KeyError, reader.copyBytes());
   const { conflict } = error;
   if (conflict?.reason === WriteConflict_Reason.RcCheckTs) conflict.key = userKeyOf(conflict);
   return error;

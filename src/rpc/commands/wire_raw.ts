@@ -121,7 +121,7 @@ function readRawGet(reader: ProtoReader): bodies.RawGetResponse {
   let notFound = false;
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.ownBytes();
+    if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.copyBytes();
     else if (tag === (4 << 3 | VARINT)) notFound = reader.bool();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = reader.string();

@@ -134,9 +134,9 @@ function readGet(reader: ProtoReader): bodies.GetResponse {
   let commitTs = 0n;
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.ownBytes();
+    if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.copyBytes();
     else if (tag === (4 << 3 | VARINT)) notFound = reader.bool();
-    else if (tag === (6 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (6 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
     else if (tag === (7 << 3 | VARINT)) commitTs = reader.varint64();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
@@ -155,7 +155,7 @@ function readBatchGet(reader: ProtoReader): bodies.BatchGetResponse {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (2 << 3 | LENGTH_DELIMITED)) pairs.push(readPair(reader, "pair"));
-    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (5 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
@@ -174,7 +174,7 @@ function readPrewrite(reader: ProtoReader): bodies.PrewriteResponse {
     const tag = reader.tag();
     if (tag === (3 << 3 | VARINT)) minCommitTs = reader.varint64();
     else if (tag === (4 << 3 | VARINT)) onePcCommitTs = reader.varint64();
-    else if (tag === (5 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (5 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) errors.push(readKeyError(reader));
     else reader.skip(tag);
@@ -191,7 +191,7 @@ function readCommit(reader: ProtoReader): bodies.CommitResponse {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (3 << 3 | VARINT)) commitVersion = reader.varint64();
-    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
@@ -217,14 +217,14 @@ function readPessimisticLock(reader: ProtoReader): PessimisticLockResponse {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (8 << 3 | LENGTH_DELIMITED)) response.results.push(readKeyResult(reader));
-    else if (tag === (5 << 3 | LENGTH_DELIMITED)) response.values.push(reader.ownBytes());
+    else if (tag === (5 << 3 | LENGTH_DELIMITED)) response.values.push(reader.copyBytes());
     else if (tag === (6 << 3 | LENGTH_DELIMITED)) readPackedBools(reader, response.notFounds);
     else if (tag === (6 << 3 | VARINT)) response.notFounds.push(reader.bool());
-    else if (tag === (7 << 3 | LENGTH_DELIMITED)) response.execDetailsV2Bytes = reader.ownBytes();
+    else if (tag === (7 << 3 | LENGTH_DELIMITED)) response.execDetailsV2Bytes = reader.copyBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) response.regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) response.errors.push(readKeyError(reader));
     else if (tag === (3 << 3 | VARINT)) response.commitTs = reader.varint64();
-    else if (tag === (4 << 3 | LENGTH_DELIMITED)) response.value = reader.ownBytes();
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) response.value = reader.copyBytes();
     else reader.skip(tag);
   }
   return response;
@@ -247,7 +247,7 @@ function readKeyResult(reader: ProtoReader): LockKeyResult {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (1 << 3 | VARINT)) type = (reader.varint32() | 0) as PessimisticLockKeyResultType;
-    else if (tag === (2 << 3 | LENGTH_DELIMITED)) value = reader.ownBytes();
+    else if (tag === (2 << 3 | LENGTH_DELIMITED)) value = reader.copyBytes();
     else if (tag === (3 << 3 | VARINT)) existence = reader.bool();
     else if (tag === (4 << 3 | VARINT)) lockedWithConflictTs = reader.varint64();
     else if (tag === (11 << 3 | VARINT)) skipResolvingLock = reader.bool();

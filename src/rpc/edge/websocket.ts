@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { systemClock } from "../../async/time/clock.ts";
-import { checkNames, namesOf } from "../../config/checks.ts";
+import { checkNames, optionNames } from "../../config/checks.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
 import { assertAddressArgument, type Dialer, type Duplex } from "./dialer.ts";
@@ -112,7 +112,9 @@ function closeError(
   });
 }
 
-const OPTION_NAMES: ReadonlySet<string> = /* @__PURE__ */ namesOf<WebSocketDialerOptions>({ token: true });
+const OPTION_NAMES: ReadonlySet<string> = /* @__PURE__ */ optionNames<WebSocketDialerOptions>({
+  token: true,
+});
 const OPEN = 1;
 const MAX_BUFFERED_BYTES = 1024 * 1024;
 const POLL_MS = 5;

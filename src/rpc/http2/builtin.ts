@@ -7,7 +7,7 @@ import type http2 from "node:http2";
 import type https from "node:https";
 import type net from "node:net";
 import type tls from "node:tls";
-import { runtimeModule } from "../../async/runtime.ts";
+import { loadBuiltin } from "../../async/runtime.ts";
 import { TikvError } from "../../errors.ts";
 
 interface Builtins {
@@ -21,7 +21,7 @@ interface Builtins {
 
 /** Returns a built-in module. Throws `unsupported` in a runtime without it. */
 export function builtin<N extends keyof Builtins>(name: N): Builtins[N] {
-  const builtinModule = runtimeModule<Builtins[N]>(name);
+  const builtinModule = loadBuiltin<Builtins[N]>(name);
   if (builtinModule === undefined) throw missingBuiltin(name);
   return builtinModule as Builtins[N];
 }

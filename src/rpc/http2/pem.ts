@@ -2,7 +2,7 @@
 // Parses PEM (RFC 7468) leniently, with specific error messages, and re-encodes it canonically. Runtimes
 // differ in the deviations they accept and in the errors they report.
 
-import { asBytes, nameOf } from "../../bytes/utf8.ts";
+import { asBytes, describeType } from "../../bytes/utf8.ts";
 
 export type PemContent = "certificates" | "private key";
 
@@ -50,7 +50,7 @@ function decodeText(name: string, value: unknown): string {
   if (typeof value === "string") return value.replace(/^\ufeff/, "");
   const bytes = asBytes(value);
   if (bytes === undefined) {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected PEM text or bytes`);
+    throw new TypeError(`Cannot use ${describeType(value)} as "${name}": expected PEM text or bytes`);
   }
   // Windows editors may write a byte order mark, which the decoder strips.
   const bom = bytes.length < 2 ? 0 : (bytes[0] as number) << 8 | (bytes[1] as number);

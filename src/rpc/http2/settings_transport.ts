@@ -4,7 +4,7 @@ import { IdleDetector } from "../../async/time/idle_detector.ts";
 import { keepProcessAlive } from "../../async/runtime.ts";
 import { TikvError } from "../../errors.ts";
 import { TRACING_CHANNELS } from "../../observe/channels.ts";
-import { attributesOfServer } from "../../observe/tracer.ts";
+import { serverAttributes } from "../../observe/tracer.ts";
 import { checkMethods } from "../../config/checks.ts";
 import type { DialTarget, Settings } from "../../config/settings.ts";
 import type { Endpoint, Transport } from "../transport.ts";
@@ -95,7 +95,7 @@ function watchDial(
   const tracing = tracer?.nested;
   if (tracing === undefined && !channel.isActive) return () => {};
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  const attributes = attributesOfServer(address);
+  const attributes = serverAttributes(address);
   const work = () =>
     tracing === undefined
       ? promise

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { checkNames, namesOf } from "../../config/checks.ts";
+import { checkNames, optionNames } from "../../config/checks.ts";
 import { type Clock, type Environment, microtask } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import { EMPTY } from "../../bytes/concat.ts";
@@ -320,7 +320,7 @@ class DeliveryScheduler {
 /** Short enough that the delay it adds to timers stays below their usual jitter. */
 const YIELD_INTERVAL_MS = 4;
 
-const NETWORK_NAMES = namesOf<MemoryNetworkOptions>({
+const NETWORK_NAMES = optionNames<MemoryNetworkOptions>({
   latencyMs: true,
   copiesMessages: true,
   windowMessages: true,

@@ -2,7 +2,7 @@
 // Flat storage of the write buffer: byte arenas, and one row of five 32-bit integers per entry.
 
 import { copyInto } from "../../bytes/concat.ts";
-import { youngArray } from "../../bytes/young_array.ts";
+import { nonPretenuredArray } from "../../bytes/young_array.ts";
 import type { KeyFlags } from "./key_flags.ts";
 
 /**
@@ -10,7 +10,7 @@ import type { KeyFlags } from "./key_flags.ts";
  * address holds the offset in its low 20 bits and the block index above them.
  */
 export class ByteArena {
-  readonly #blocks: Uint8Array<ArrayBuffer>[] = youngArray();
+  readonly #blocks: Uint8Array<ArrayBuffer>[] = nonPretenuredArray();
   // The current block, free from `#offset` to `#end`. Large strings get dedicated blocks.
   #currentBlock = -1;
   #offset = 0;
@@ -105,7 +105,7 @@ export class ByteArena {
 /** A growable, zero-filled array of 32-bit integers. Fixed-size blocks avoid copying and over-allocation. */
 export class ChunkedInt32Array {
   // Only the first block is resized, until it reaches `BLOCK_LENGTH`.
-  readonly #blocks: Int32Array<ArrayBuffer>[] = youngArray();
+  readonly #blocks: Int32Array<ArrayBuffer>[] = nonPretenuredArray();
   #length = 0;
 
   get capacityBytes(): number {

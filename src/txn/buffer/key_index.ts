@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { ChunkedInt32Array, KeyList } from "./arena.ts";
-import { contentOf } from "../../bytes/key_table.ts";
+import { toMapKey } from "../../bytes/key_table.ts";
 import { sortKeys } from "./key_sort.ts";
 
 /**
@@ -144,7 +144,7 @@ class KeyHashTable {
 
   /** Indexes the newest key. Must directly follow a failed {@linkcode KeyHashTable.find} of that key. */
   add(id: number): void {
-    if (this.#fallbackMap !== undefined) this.#fallbackMap.set(contentOf(this.#keys.key(id)), id);
+    if (this.#fallbackMap !== undefined) this.#fallbackMap.set(toMapKey(this.#keys.key(id)), id);
     if (this.#extendsSortedRun) this.#sortedCount = id;
     else if (this.#fallbackMap === undefined && id > MAX_LINEAR_KEYS) {
       this.#put(this.#freeSlotIndex, this.#hash, id);
@@ -230,11 +230,11 @@ class KeyHashTable {
     if (this.#fallbackMap === undefined) {
       this.#fallbackMap = new Map<string, number>();
       for (let id = 1; id <= this.#keys.count; id++) {
-        this.#fallbackMap.set(contentOf(this.#keys.key(id)), id);
+        this.#fallbackMap.set(toMapKey(this.#keys.key(id)), id);
       }
       this.#slots = NO_SLOTS;
     }
-    return this.#fallbackMap.get(contentOf(key)) ?? 0;
+    return this.#fallbackMap.get(toMapKey(key)) ?? 0;
   }
 
   #put(at: number, hash: number, id: number): void {

@@ -3,7 +3,7 @@
 import type { Deadline } from "../../async/time/deadline.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import type { KeySet } from "../../bytes/key_map.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { WriteConflictError } from "../../errors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 
@@ -188,7 +188,7 @@ function staleLatchError(
   { key, commitTs }: Latch,
   { startTs, revealKeys }: LatchOptions,
 ): WriteConflictError {
-  const redactedKey = shortKey(key, revealKeys);
+  const redactedKey = redactKey(key, revealKeys);
   return new WriteConflictError(
     `Write conflict on key ${redactedKey}: another transaction of this client committed it first`,
     {

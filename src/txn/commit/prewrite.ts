@@ -3,10 +3,10 @@
 // point.
 
 import { Assertion, Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation, Uncertainty } from "../../async/operation/operation.ts";
+import type { Operation, UndeterminedReason } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
-import { ItemsSource, sendToKey } from "../../plan/dispatch.ts";
+import { LazyBatcher, sendToKey } from "../../plan/dispatch.ts";
 import { batchByBytes, runShards, shardItems, type ShardSource } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
@@ -125,7 +125,7 @@ function createMutationSizer({ options, limits }: CommitState): (mutation: Commi
 /** Builds a large commit's batches lazily, primary first, so that sending overlaps with grouping. */
 class LazyBatches implements ShardSource<PrewriteBatch> {
   readonly #state: CommitState;
-  #secondaries: ItemsSource<CommitMutation> | undefined;
+  #secondaries: LazyBatcher<CommitMutation> | undefined;
 
   constructor(state: CommitState) {
     this.#state = state;
@@ -154,7 +154,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
     const primaryWindow = windowAround(mutations, mutations.findIndex(({ key }) => equalBytes(key, primary)));
     const [first] = await buildBatches(state, { mutations: primaryWindow, parent: undefined }, operation);
     const primaryMutations = new Set(first?.mutations);
-    this.#secondaries = new ItemsSource({
+    this.#secondaries = new LazyBatcher({
       regions: txn.session.routing.regions,
       items: mutations.filter((mutation) => !primaryMutations.has(mutation)),
       keyOf: ({ key }) => key,
@@ -363,7 +363,7 @@ export interface PrewriteBatch {
   /** An earlier attempt may have been applied. */
   isRetry: boolean;
   /** The undetermined state of the batch that this one was regrouped from. */
-  readonly uncertainty: Uncertainty | undefined;
+  readonly uncertainty: UndeterminedReason | undefined;
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */
@@ -438,7 +438,7 @@ async function preSplit(state: CommitState, operation: Operation): Promise<void>
   const { mutations } = state.options;
   if (splitter === undefined || mutations.length < state.limits.preSplitKeys) return;
   const { regions } = session.routing;
-  const groups = new ItemsSource({
+  const groups = new LazyBatcher({
     regions,
     items: mutations,
     keyOf: ({ key }) => key,

@@ -15,7 +15,7 @@ import type { Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { type AnyTikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BackgroundTask } from "../identity.ts";
@@ -202,7 +202,7 @@ export class ContentionManager implements AttemptHooks {
     if (key === undefined) {
       return !data.locksWrites && keys.some(([key]) => this.#queue.isRemotelyContended(key));
     }
-    const redactedKey = shortKey(key, session.settings.revealKeys);
+    const redactedKey = redactKey(key, session.settings.revealKeys);
     throw this.#localConflictError = new WriteConflictError(
       `Write conflict on key ${redactedKey}: other transactions are queued for it`,
       { key, startTs, conflictTs: 0n as Timestamp, conflictCommitTs: 0n as Timestamp, reason: "optimistic" },

@@ -3,11 +3,11 @@
 import * as compact from "../../../gen/compact.ts";
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { isMessage } from "@bufbuild/protobuf";
-import { copyTree, toOwnBytes } from "../../bytes/ownership.ts";
+import { deepCopy, toBytesCopy } from "../../bytes/ownership.ts";
 import type { WriteOutcome } from "../../errors.ts";
-import { withNestedJson } from "../../bytes/json_form.ts";
+import { attachToJsonDeep } from "../../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../../bytes/key_range.ts";
-import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
+import { describeType, type KeyInput } from "../../bytes/utf8.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { runOperation } from "../../observe/lifecycle.ts";
@@ -152,7 +152,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
           );
         },
       );
-      yield* page.locks.map(copyTree);
+      yield* page.locks.map(deepCopy);
       remainingRange = page.rest;
     }
   }
@@ -163,7 +163,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
     if (checkedTs === undefined) {
       throw new TypeError(`Cannot use undefined as "startTs": expected a timestamp`);
     }
-    const txn = { startTs: checkedTs, primary: toOwnBytes(primary) };
+    const txn = { startTs: checkedTs, primary: toBytesCopy(primary) };
     const start = { name: "locks.endOf", options, defaults };
     return await runOperation(
       session,
@@ -173,7 +173,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
   };
 
   return {
-    waiting: () => withNestedJson(locks.lockWaits.list()),
+    waiting: () => attachToJsonDeep(locks.lockWaits.list()),
 
     scan(input, options = {}): AsyncGenerator<LockInfo, void, undefined> {
       const { maxTs: checkedTs, ...call } = SCAN_OPTIONS_SCHEMA.ofCall(options);
@@ -203,7 +203,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
           }, operation);
         },
       );
-      return withNestedJson({
+      return attachToJsonDeep({
         waitMs,
         ignored: ignored as readonly Timestamp[],
         readThrough: readThrough as readonly Timestamp[],
@@ -213,8 +213,8 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
 }
 
 function checkLock(lock: unknown): LockInfo {
-  if (isMessage(lock, compact.kvrpcpb_LockInfo)) return copyTree(lock);
-  throw new TypeError(`Cannot resolve ${nameOf(lock)}: expected a lock as returned by TiKV`);
+  if (isMessage(lock, compact.kvrpcpb_LockInfo)) return deepCopy(lock);
+  throw new TypeError(`Cannot resolve ${describeType(lock)}: expected a lock as returned by TiKV`);
 }
 
 const readTs = schema.custom((_, ts: Timestamp) => checkReadTs(ts));

@@ -2,7 +2,7 @@
 // Maps `kvrpcpb.KeyError` to the client's errors.
 
 import { Assertion, type KeyError, type LockInfo, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { keyExistsMessage, shortKey, shortText } from "../../bytes/redact.ts";
+import { keyExistsMessage, redactKey, redactText } from "../../bytes/redact.ts";
 import {
   AssertionFailedError,
   type AssertionFailedErrorOptions,
@@ -79,7 +79,9 @@ const MAPPERS: readonly KeyErrorMapper[] = [
       `key ${formatKey(detail.key, context)} is locked by transaction ${detail.lockVersion}`,
     ),
   ({ retryable }, context) =>
-    retryable === "" ? undefined : abortedError(context, undefined, shortText(retryable, context.revealKeys)),
+    retryable === ""
+      ? undefined
+      : abortedError(context, undefined, redactText(retryable, context.revealKeys)),
   ({ abort }, context) => abort === "" ? undefined : parseAbortError(abort, context),
 ];
 
@@ -151,7 +153,7 @@ function toAssertionError(
 
 /** Errors without a protobuf field arrive as Rust debug text; known ones are matched by name. */
 function parseAbortError(text: string, context: KeyErrorContext): TikvError {
-  const summary = shortText(text, context.revealKeys);
+  const summary = redactText(text, context.revealKeys);
   const knownAbort = KNOWN_ABORTS.find(({ name }) => text.includes(name));
   if (knownAbort === undefined) {
     return new TikvError("server", `${context.method} failed: the store returned "${summary}"`, {
@@ -183,7 +185,7 @@ function protocolError(context: KeyErrorContext, summary: string): TikvError {
 }
 
 function formatKey(key: Uint8Array, { revealKeys }: KeyErrorContext): string {
-  return shortKey(key, revealKeys);
+  return redactKey(key, revealKeys);
 }
 
 function toErrorContext({ method }: KeyErrorContext): ErrorContext {

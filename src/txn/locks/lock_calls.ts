@@ -112,7 +112,7 @@ export class LockRpcs {
         const body: BodyOf<"KvCheckSecondaryLocks"> = { keys: [...items], startVersion: startTs };
         return sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context });
       },
-      take: (response, items) => {
+      onResponse: (response, items) => {
         if (response.error !== undefined) throw this.#toError("KvCheckSecondaryLocks", response.error);
         onResponse(response, items);
       },
@@ -131,7 +131,7 @@ export class LockRpcs {
       keyOf: identity,
       ...KEY_BATCH_LIMITS,
       request: (items) => sender.request(COMMANDS.KvResolveLock, resolveBody(outcome, items), { context }),
-      take: ({ error }) => {
+      onResponse: ({ error }) => {
         if (error !== undefined) throw this.#toError("KvResolveLock", error);
       },
     }, operation);

@@ -4,7 +4,7 @@
 import { Action, type KeyError, type LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { hex } from "../../bytes/hex.ts";
-import { withJson } from "../../bytes/json_form.ts";
+import { attachToJson } from "../../bytes/json_form.ts";
 import { TikvError, type WriteOutcome } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 
@@ -162,7 +162,7 @@ export function isFinal(status: PrimaryStatus): status is FinalStatus {
 
 export function toWriteOutcome(outcome: TxnOutcome): WriteOutcome {
   return outcome.state === "committed"
-    ? withJson({ state: "committed", commitTs: outcome.commitTs as Timestamp })
+    ? attachToJson({ state: "committed", commitTs: outcome.commitTs as Timestamp })
     : { state: outcome.state };
 }
 

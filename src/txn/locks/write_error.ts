@@ -2,7 +2,7 @@
 // The errors of a transaction's write requests.
 
 import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { LockWaitTimeoutError, type TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { TxnContext } from "../identity.ts";
@@ -22,7 +22,7 @@ export function lockConflictError(
   lock: Pick<LockInfo, "lockVersion" | "key">,
 ): WriteConflictError {
   const { lockVersion, key } = lock;
-  const redactedKey = shortKey(key, session.settings.revealKeys);
+  const redactedKey = redactKey(key, session.settings.revealKeys);
   return new WriteConflictError(
     `Write conflict on key ${redactedKey}: locked by ${formatOwner(lockVersion)}`,
     {
@@ -41,7 +41,7 @@ export function lockWaitError(
   reason: string,
 ): LockWaitTimeoutError {
   const { lockVersion, key } = lock;
-  const redactedKey = shortKey(key, session.settings.revealKeys);
+  const redactedKey = redactKey(key, session.settings.revealKeys);
   return new LockWaitTimeoutError(
     `Key ${redactedKey} is locked by ${formatOwner(lockVersion)}: ${reason}`,
     { key, lockTs: lockVersion as Timestamp },

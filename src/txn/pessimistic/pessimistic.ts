@@ -29,9 +29,9 @@ import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { Semaphore } from "../../async/sync/semaphore.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
-import { YOUNG } from "../../bytes/young_array.ts";
+import { NO_PRETENURE } from "../../bytes/young_array.ts";
 import { contains } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import type { TxnContext } from "../identity.ts";
@@ -76,7 +76,7 @@ export class PessimisticLocks {
   constructor({ txn, heartbeat, onHeld }: PessimisticLocksDependencies) {
     this.#txn = txn;
     this.#abandonedRequests = new AbandonedLockRequests({
-      ...YOUNG,
+      ...NO_PRETENURE,
       txn,
       isHeld: (key) => this.#held.has(key) || this.#statementLocks?.has(key) === true,
       isRequested: (key) => this.#requestedKeys.has(key),
@@ -479,7 +479,7 @@ export class PessimisticLocks {
   }
 
   #formatKey(key: Uint8Array): string {
-    return shortKey(key, this.#txn.session.settings.revealKeys);
+    return redactKey(key, this.#txn.session.settings.revealKeys);
   }
 }
 

@@ -13,7 +13,7 @@ import { clampBackoffMs } from "../../async/operation/backoff.ts";
 import { noopObserver } from "../../observe/events.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { TikvError, withContext, WriteConflictError } from "../../errors.ts";
 import { batchByBytes, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
@@ -210,7 +210,7 @@ async function lockBatch(
     const { deadline } = operation;
     if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
     // Report the blocking lock, which explains the timeout better than the last error.
-    const keyText = shortKey(blocker.key, call.txn.session.settings.revealKeys);
+    const keyText = redactKey(blocker.key, call.txn.session.settings.revealKeys);
     const timeoutError = deadline.timeoutError(
       `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`,
       error,

@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { sendItems } from "../../plan/dispatch.ts";
-import { type PageCalls, type PageRequest, type PartialPage, scanPages } from "../../plan/scan.ts";
+import { type PageRequest, type PartialPage, type ScanContext, scanPages } from "../../plan/scan.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
@@ -36,7 +36,7 @@ export async function readFlushed(
       const body = { keys: [...items], version: txn.startTs };
       return routing.sender.request(COMMANDS.KvBufferBatchGet, body, { context: txn.context });
     },
-    take: ({ error, pairs }) => {
+    onResponse: ({ error, pairs }) => {
       const failure = error ?? pairs.find((pair) => pair.error !== undefined)?.error;
       if (failure !== undefined) throw toWriteError(failure, { txn, method: "KvBufferBatchGet" });
       for (const { key, value } of pairs) values.set(key, copyBytes(value));
@@ -46,7 +46,7 @@ export async function readFlushed(
 }
 
 /** Scans the flushed writes in key order: ScanLock finds the keys, and BufferBatchGet reads their values. */
-export function scanFlushed(txn: TxnContext, scan: ScanRequest, calls: PageCalls): Pages<LayerEntry> {
+export function scanFlushed(txn: TxnContext, scan: ScanRequest, calls: ScanContext): Pages<LayerEntry> {
   const { isKeysOnly } = scan;
   return scanPages(scan, (page, operation) => loadPage(txn, { page, isKeysOnly }, operation), calls);
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import * as schema from "../../config/schema.ts";
-import { nameOf } from "../../bytes/utf8.ts";
+import { describeType } from "../../bytes/utf8.ts";
 
 /** Options of a pipelined transaction. */
 export interface PipelinedOptions {
@@ -44,7 +44,7 @@ export function checkPipelined(
   if (option === true || typeof option === "object") {
     return PIPELINED_OPTIONS_SCHEMA.check(name, option === true ? {} : option);
   }
-  throw new TypeError(`Cannot use ${nameOf(option)} as "${name}": expected true, or an object`);
+  throw new TypeError(`Cannot use ${describeType(option)} as "${name}": expected true, or an object`);
 }
 
 const PIPELINED_OPTIONS_SCHEMA = schema.object<PipelinedOptions, PipelinedSettings>({

@@ -4,7 +4,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { type PageCalls, rangeAfterKey } from "../../plan/scan.ts";
+import { rangeAfterKey, type ScanContext } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
@@ -56,7 +56,7 @@ export class PipelinedSource implements SnapshotSource {
     return this.#snapshot.count(range, operation);
   }
 
-  async *scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
+  async *scanPages(scan: SnapshotScan, calls: ScanContext): Pages {
     if (scan.reverse) return yield* this.#scanReverse(scan, calls);
     const pipeline = this.#pipeline;
     const { range, isKeysOnly, limit } = scan;
@@ -102,7 +102,7 @@ export class PipelinedSource implements SnapshotSource {
   /** ScanLock is forward-only, so a reverse scan is valid only before the first write. */
   async *#scanReverse(
     scan: SnapshotScan,
-    calls: PageCalls,
+    calls: ScanContext,
   ): Pages {
     this.#assertNoWrites();
     for await (const page of this.#snapshot.scanPages(scan, calls)) {

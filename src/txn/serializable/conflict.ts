@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
@@ -23,7 +23,7 @@ export function readConflictError(
   { session, startTs }: Pick<TxnContext, "session" | "startTs">,
   { key, range, change }: ReadConflict,
 ): WriteConflictError {
-  const formatKey = (bytes: Uint8Array): string => shortKey(bytes, session.settings.revealKeys);
+  const formatKey = (bytes: Uint8Array): string => redactKey(bytes, session.settings.revealKeys);
   const bound = (bytes: Uint8Array): string => bytes.length === 0 ? "unbounded" : formatKey(bytes);
   const location = range === undefined
     ? ""

@@ -19,9 +19,9 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, countBefore, equalBytes } from "../../bytes/compare.ts";
 import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { kindOf } from "../../errors.ts";
-import { pageCallsInOperation } from "../../plan/scan.ts";
+import { createNestedScanContext } from "../../plan/scan.ts";
 import { runShards, shardRange } from "../../plan/shard.ts";
-import { SCAN_OPTIONS } from "../../plan/scan_options.ts";
+import { SCAN_OPTIONS_SCHEMA } from "../../plan/scan_options.ts";
 import type { Entry, Timestamp } from "../../types.ts";
 import type { TxnContext } from "../identity.ts";
 import type { LockWaitLimit } from "../locks/resolve_pass.ts";
@@ -148,14 +148,17 @@ class Validator {
     // One extra row detects a phantom in the same request.
     const limit = rows.length + (except?.size ?? 0) + 1;
     const scan = {
-      ...SCAN_OPTIONS.read("the validation", {}),
+      ...SCAN_OPTIONS_SCHEMA.read("the validation", {}),
       name: operation.name,
       range,
       limit,
       batchSize: limit,
       isKeysOnly,
     };
-    const pages = this.#source.scanPages(scan, pageCallsInOperation(this.#validation.txn.session, operation));
+    const pages = this.#source.scanPages(
+      scan,
+      createNestedScanContext(this.#validation.txn.session, operation),
+    );
     const conflict = (key: Uint8Array, change: "inserted" | "updated" | "deleted"): Error =>
       readConflictError(this.#validation.txn, { key, range: scanRange, change });
     let rowIndex = 0;

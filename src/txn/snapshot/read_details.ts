@@ -2,10 +2,10 @@
 
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { jsonFieldsOf } from "../../bytes/json_form.ts";
+import { toJsonObject } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { ServedRead } from "../../region/request.ts";
-import { trafficOf, type TrafficStats } from "../../region/traffic.ts";
+import { sumTraffic, type TrafficStats } from "../../region/traffic.ts";
 import type { DetailedResponse } from "../../rpc/commands/bodies.ts";
 import { execDetailsOf, type MeasuredResponse } from "../../rpc/commands/exec_details.ts";
 
@@ -122,7 +122,7 @@ export class ReadDetails {
   #pool: PoolStats = ZERO_POOL_STATS;
   #replicas: ReplicaStats = ZERO_REPLICA_STATS;
   #units: UnitStats = ZERO_UNIT_STATS;
-  #traffic: TrafficStats = trafficOf([]);
+  #traffic: TrafficStats = sumTraffic([]);
   /** The backoffs already counted per operation, since `addWaits()` is called repeatedly. */
   readonly #countedBackoffs = new WeakMap<Operation, Map<string, RetryCause>>();
 
@@ -199,7 +199,7 @@ export class ReadDetails {
   /** Serializes all statistics, with 64-bit integers as strings. */
   toJSON(): Record<string, unknown> {
     const { requests, waits, cacheHits, locks, lockMs, scan, time, pool, replicas, units, traffic } = this;
-    return jsonFieldsOf({
+    return toJsonObject({
       ...{ requests, waits, cacheHits, locks, lockMs, scan, time, pool, replicas, units, traffic },
     });
   }

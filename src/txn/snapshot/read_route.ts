@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../../bytes/utf8.ts";
+import { describeType } from "../../bytes/utf8.ts";
 import { checkLabels } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import type { ReadRoute } from "../../region/replica/selector.ts";
@@ -124,7 +124,9 @@ function routeAfterLock(route: ReadRoute | undefined, { hasMetLock }: RoutedRequ
 
 function checkReplicaRead(value: unknown): ReplicaRead {
   if (typeof value !== "string") {
-    throw new TypeError(`Cannot use ${nameOf(value)} as "replicaRead": expected a string or a function`);
+    throw new TypeError(
+      `Cannot use ${describeType(value)} as "replicaRead": expected a string or a function`,
+    );
   }
   const mode = REPLICA_READ_MODES.find((name) => name === value);
   if (mode !== undefined) return mode;
@@ -134,11 +136,11 @@ function checkReplicaRead(value: unknown): ReplicaRead {
 
 function checkStores(name: string, ids: readonly bigint[]): ReadonlySet<bigint> {
   if (!Array.isArray(ids)) {
-    throw new TypeError(`Cannot use ${nameOf(ids)} as "${name}": expected an array`);
+    throw new TypeError(`Cannot use ${describeType(ids)} as "${name}": expected an array`);
   }
   for (const id of ids) {
     if (typeof id !== "bigint") {
-      throw new TypeError(`Cannot use ${nameOf(id)} in "${name}": expected bigints`);
+      throw new TypeError(`Cannot use ${describeType(id)} in "${name}": expected bigints`);
     }
   }
   return new Set(ids);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { withJson } from "../../bytes/json_form.ts";
+import { attachToJson } from "../../bytes/json_form.ts";
 import type { KeyMap, ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
@@ -18,14 +18,14 @@ import {
   type ViewRange,
 } from "../../codec/coding.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { CALL_NAMES, checkCallOptions, checkNames } from "../../config/checks.ts";
+import { CALL_OPTION_NAMES, checkCallOptions, checkNames } from "../../config/checks.ts";
 import type { ScanResult } from "../../plan/scan_result.ts";
-import { admittedSession, narrowDefaults, runOperation } from "../../observe/lifecycle.ts";
+import { admittedSession, mergeCallOptions, runOperation } from "../../observe/lifecycle.ts";
 import {
   type ByteSource,
+  createReadNames,
+  type PageOpener,
   type ReadNames,
-  readNamesOf,
-  type ScanPass,
   TypedReader,
 } from "../../plan/typed_reader.ts";
 import { type CallOptions, type Entry, MAX_TS, type Timestamp } from "../../types.ts";
@@ -44,7 +44,7 @@ import { SnapshotReads } from "./snapshot_reads.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import { encodeAll } from "../../async/time/time_slice.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { pageCallsOf } from "../../plan/scan.ts";
+import { createScanContext } from "../../plan/scan.ts";
 import type { SnapshotScan } from "./snapshot_scan.ts";
 
 /** A value with its commit timestamp. */
@@ -136,7 +136,7 @@ export async function openSnapshot(
 ): Promise<Snapshot> {
   const settings = checkSnapshotOptions(options, deps.session.settings.labels);
   const { signal, timeoutMs } = options;
-  const snapshotDefaults = narrowDefaults(defaults, { signal, timeoutMs });
+  const snapshotDefaults = mergeCallOptions(defaults, { signal, timeoutMs });
   return await runOperation(
     deps.session,
     { name: "snapshot", options: undefined, defaults: snapshotDefaults },
@@ -206,9 +206,9 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
   }
 
   with(options: CallOptions): Snapshot<K, V> {
-    checkNames("the options of a view", options, CALL_NAMES);
+    checkNames("the options of a view", options, CALL_OPTION_NAMES);
     const { reads, defaults } = this.#source;
-    return new SnapshotView(new SnapshotViewSource(reads, narrowDefaults(defaults, options)), this.#coding);
+    return new SnapshotView(new SnapshotViewSource(reads, mergeCallOptions(defaults, options)), this.#coding);
   }
 
   at(ts: Timestamp): Snapshot<K, V> {
@@ -223,7 +223,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
 }
 
 function toVersionedValue<T>(value: T, { commitTs }: VersionedBytes): VersionedValue<T> {
-  return withJson({ value, commitTs: commitTs as Timestamp });
+  return attachToJson({ value, commitTs: commitTs as Timestamp });
 }
 
 /** Runs the reads of a snapshot as public calls, with the defaults of one view. */
@@ -266,12 +266,12 @@ export class SnapshotViewSource implements ByteSource {
     );
   }
 
-  scan(scan: SnapshotScan): ScanPass {
+  scan(scan: SnapshotScan): PageOpener {
     const { reads, defaults } = this;
     reads.assertFixedTs("scan");
     const start = { name: scan.name, options: scan, defaults };
     return (limit, timing) =>
-      reads.scanPages({ ...scan, limit }, pageCallsOf(reads.deps.session, start, timing));
+      reads.scanPages({ ...scan, limit }, createScanContext(reads.deps.session, start, timing));
   }
 
   async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
@@ -293,6 +293,6 @@ export class SnapshotViewSource implements ByteSource {
   }
 }
 
-const READ_NAMES = readNamesOf("snapshot");
+const READ_NAMES = createReadNames("snapshot");
 
 const WITH_COMMIT_TS = { needsCommitTs: true };

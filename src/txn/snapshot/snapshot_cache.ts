@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { TimeSlicer } from "../../async/time/time_slice.ts";
-import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
-import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
+import { copyBytes, copyInto, IS_ALLOCATION_CHEAP } from "../../bytes/concat.ts";
+import { insertUnchecked, KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { pooledArray } from "../../bytes/pool.ts";
 
 export interface VersionedBytes {
@@ -100,7 +100,7 @@ export class SnapshotCache {
 
   #unpack(): void {
     this.#packed?.forEach((key, { value, commitTs }) => {
-      setNew(this.#entries, key, { value, commitTs, size: sizeOfRead(key, value) });
+      insertUnchecked(this.#entries, key, { value, commitTs, size: sizeOfRead(key, value) });
     });
     this.#packed = undefined;
   }
@@ -117,7 +117,11 @@ export class SnapshotCache {
     this.#remove(key);
     if (this.#sizeBytes + size > this.#limitBytes) this.#evict(size);
     const value = read === undefined ? undefined : this.#copy(read.value, pendingBytes);
-    setNew(this.#entries, this.#copy(key, pendingBytes), { value, commitTs: read?.commitTs ?? 0n, size });
+    insertUnchecked(this.#entries, this.#copy(key, pendingBytes), {
+      value,
+      commitTs: read?.commitTs ?? 0n,
+      size,
+    });
     this.#sizeBytes += size;
   }
 
@@ -140,7 +144,7 @@ export class SnapshotCache {
   /** Small copies share a block, because one allocation each would dominate the cost of caching. */
   #copy(bytes: Uint8Array, pendingBytes: number): Uint8Array {
     const { length } = bytes;
-    if (length > MAX_SHARED_BYTES || HAS_CHEAP_ARRAYS) return copyBytes(bytes);
+    if (length > MAX_SHARED_BYTES || IS_ALLOCATION_CHEAP) return copyBytes(bytes);
     if (length > this.#block.length - this.#blockOffset) {
       this.#block = new Uint8Array(Math.max(length, Math.min(pendingBytes, BLOCK_BYTES)));
       this.#blockOffset = 0;

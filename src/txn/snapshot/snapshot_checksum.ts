@@ -57,7 +57,7 @@ export async function computeChecksum(
   await runSubranges(regions, {
     range,
     regionsPerTask: 1,
-    isByBucket: true,
+    byBuckets: true,
     concurrency,
     lookupMs: settings.timeoutMs,
     work: ({ range: subrange }, subrangeOperation) =>

@@ -4,7 +4,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { Session } from "../../plan/dispatch.ts";
 import type { RegionRequest, RequestOptions } from "../../region/request.ts";
-import { trafficOf } from "../../region/traffic.ts";
+import { sumTraffic } from "../../region/traffic.ts";
 import { type AttemptRecord, findAttemptRecord } from "../../rpc/attempt_record.ts";
 import { MAX_TS, type Timestamp } from "../../types.ts";
 import { convertKeyError } from "../locks/key_error.ts";
@@ -134,7 +134,7 @@ async function sendWithStats<R>(
   try {
     return response = await send();
   } finally {
-    details.addTraffic(trafficOf(records));
+    details.addTraffic(sumTraffic(records));
     if (request.units !== undefined) details.addUnits(request.units);
     details.addReply(request.command.name, {
       attempts: operation.attempts - initialAttempts,

@@ -5,7 +5,7 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
-import { ItemsSource, sendToCached, sendToKey } from "../../plan/dispatch.ts";
+import { LazyBatcher, sendToCached, sendToKey } from "../../plan/dispatch.ts";
 import { type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
 import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
@@ -97,7 +97,7 @@ export function batchGetFromStores(
     keys.every((key) => regions.peek(key) === region);
   const batches = isSingleRequest
     ? [{ region, items: keys }]
-    : new ItemsSource({ regions, items: keys, keyOf, maxSize: KEYS_PER_REQUEST, sizeOf });
+    : new LazyBatcher({ regions, items: keys, keyOf, maxSize: KEYS_PER_REQUEST, sizeOf });
   return runShards<KeyBatch>(
     batches,
     (batch, batchOperation) =>

@@ -2,7 +2,7 @@
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
 import type { ResolvedLockSet, SnapshotContext } from "./snapshot_context.ts";
 import { formatOwner, type LockWaitHandle } from "../locks/lock.ts";
@@ -84,7 +84,7 @@ export class ReadLockResolver {
     const { revealKeys } = this.#snapshot.deps.session.settings;
     const [first] = locks;
     if (first === undefined) return new TikvError("timeout", "The requested keys are locked");
-    const key = shortKey(first.key, revealKeys);
+    const key = redactKey(first.key, revealKeys);
     return new TikvError(
       "timeout",
       `Key ${key} is locked by ${formatOwner(first.lockVersion)}`,

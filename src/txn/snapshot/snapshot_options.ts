@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nameOf } from "../../bytes/utf8.ts";
+import { describeType } from "../../bytes/utf8.ts";
 import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
-import { MAX_PAGE_LIMIT, SCAN_OPTIONS, type ScanDefaults } from "../../plan/scan_options.ts";
+import { MAX_PAGE_LIMIT, SCAN_OPTIONS_SCHEMA, type ScanDefaults } from "../../plan/scan_options.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import {
@@ -181,7 +181,7 @@ export function checkReadTs(ts: Timestamp | "latest" | undefined): Timestamp | u
   if (ts === undefined) return undefined;
   if (ts === "latest") return MAX_TS as Timestamp;
   if (typeof ts !== "bigint") {
-    throw new TypeError(`Cannot use ${nameOf(ts)} as "ts": expected a timestamp or "latest"`);
+    throw new TypeError(`Cannot use ${describeType(ts)} as "ts": expected a timestamp or "latest"`);
   }
   // Reject reserved timestamps other than `MAX_TS`; they have special meanings in TiKV.
   if (ts !== MAX_TS) assertValidTs("ts", ts);
@@ -201,7 +201,7 @@ export const SNAPSHOT_SCAN_SCHEMA: schema.Of<SnapshotScanOptions<unknown>, ScanD
   SnapshotScanOptions<unknown>,
   ScanDefaults
 >({
-  ...SCAN_OPTIONS.fields,
+  ...SCAN_OPTIONS_SCHEMA.fields,
   sampleStep: schema.integer(0, MAX_PAGE_LIMIT).default(0),
 });
 
@@ -230,6 +230,6 @@ const SNAPSHOT_OPTIONS_SCHEMA = schema.object<SnapshotOptions, ConvertedSnapshot
   details: schema.asGiven((name, details) => {
     // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
     if (typeof details?.addReply === "function") return;
-    throw new TypeError(`Cannot use ${nameOf(details)} as "${name}": expected a ReadDetails`);
+    throw new TypeError(`Cannot use ${describeType(details)} as "${name}": expected a ReadDetails`);
   }),
 });

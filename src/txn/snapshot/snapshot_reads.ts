@@ -9,7 +9,7 @@ import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import type { PageCalls } from "../../plan/scan.ts";
+import type { ScanContext } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import { type ReadHints, SnapshotContext, type SnapshotDependencies } from "./snapshot_context.ts";
@@ -45,7 +45,7 @@ export class SnapshotReads extends SnapshotContext {
   }
 
   /** Scans a range, prefetching one page. */
-  scanPages(scan: SnapshotScan, calls: PageCalls): Pages {
+  scanPages(scan: SnapshotScan, calls: ScanContext): Pages {
     return scanSnapshot(this, scan, calls);
   }
 

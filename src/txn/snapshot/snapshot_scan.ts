@@ -5,12 +5,12 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import {
-  entriesOf,
-  type PageCalls,
   type PageRequest,
   type PartialPage,
   requestBounds,
+  type ScanContext,
   scanPages,
+  toEntries,
 } from "../../plan/scan.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
@@ -26,7 +26,7 @@ import type { SnapshotScanOptions } from "./snapshot_options.ts";
 
 export type SnapshotScan = ScanRequest & Pick<SnapshotScanOptions, "sampleStep">;
 
-export function scanSnapshot(snapshot: SnapshotContext, scan: SnapshotScan, calls: PageCalls): Pages {
+export function scanSnapshot(snapshot: SnapshotContext, scan: SnapshotScan, calls: ScanContext): Pages {
   snapshot.assertFixedTs("scan");
   return scanPages(scan, (page, operation) => loadPage(snapshot, { page, scan }, operation), calls);
 }
@@ -50,7 +50,7 @@ async function loadPage(
     const { pairs } = response;
     const page = pairs.some(({ error }) => error !== undefined)
       ? await completePage(snapshot, { ...request, pairs }, operation)
-      : entriesOf(pairs, snapshot.deps.session.settings);
+      : toEntries(pairs, snapshot.deps.session.settings);
     const pendingCheck = safePoint.check(snapshot.ts, operation);
     if (pendingCheck !== undefined) await pendingCheck;
     return page;
@@ -129,7 +129,7 @@ async function completePage(
   const last = pairs.at(-1);
   // Locked keys count toward the store's limit, even if they turn out not to exist.
   const lastKey = last === undefined || pairs.length < page.limit ? undefined : keyOf(last);
-  return { entries: entriesOf(entries, snapshot.deps.session.settings), lastKey };
+  return { entries: toEntries(entries, snapshot.deps.session.settings), lastKey };
 }
 
 async function readLockedKeys(

@@ -2,8 +2,8 @@
 // Drives a commit: plans the mutations, takes local latches, runs the committer and reports the outcome.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { withJson } from "../../bytes/json_form.ts";
-import { YOUNG } from "../../bytes/young_array.ts";
+import { attachToJson } from "../../bytes/json_form.ts";
+import { NO_PRETENURE } from "../../bytes/young_array.ts";
 import { kindOf } from "../../errors.ts";
 import { noopObserver } from "../../observe/events.ts";
 import { commitPipelined, commitTransaction } from "../commit/committer.ts";
@@ -44,7 +44,7 @@ export async function commitWrites(context: CommitContext, operation: Operation)
     return { commitTs: undefined, path: "none" };
   }
   const { mutations } = plan;
-  return await commitWithLatches(data, { ...YOUNG, mutations, operation }, async () => {
+  return await commitWithLatches(data, { ...NO_PRETENURE, mutations, operation }, async () => {
     const commitState = new CommitState(toCommitterOptions(context, plan, isContended));
     onStart(commitState);
     // The commit timestamp must exceed every read timestamp, even if the commit skips the TSO request.
@@ -57,7 +57,7 @@ export async function commitWrites(context: CommitContext, operation: Operation)
       locks.rollBackUndetermined("committed");
       emitCommit(commitState, operation, { ...size, error: undefined });
       invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
-      return withJson({ commitTs, path });
+      return attachToJson({ commitTs, path });
     } catch (error) {
       emitCommit(commitState, operation, { ...size, error });
       invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs: undefined, error }));
@@ -98,7 +98,7 @@ async function commitPipeline(
     const commitTs = await commitPipelined(commitState, pipeline, operation);
     emitCommit(commitState, operation, { ...sizeOf(pipeline), error: undefined });
     invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
-    return withJson({ commitTs, path: "2pc" });
+    return attachToJson({ commitTs, path: "2pc" });
   } catch (error) {
     const failure = { commitTs: undefined, error };
     if (commitState !== undefined) emitCommit(commitState, operation, { ...sizeOf(pipeline), error });
@@ -156,7 +156,7 @@ function flushFailureInfo(
   { startTs }: TransactionData["txn"],
   outcome: Pick<CommitInfo, "commitTs" | "error">,
 ): CommitInfo {
-  return withJson({
+  return attachToJson({
     startTs,
     path: "2pc",
     hasAsyncFallback: false,
@@ -174,7 +174,7 @@ function toCommitterOptions(
   const { txn, settings, locks, reads, locksWrites } = data;
   const { isCausal, acceptsCommitTs, checkSchema, noWait, abortOnLockWait, assertionLevel } = settings;
   return {
-    ...YOUNG,
+    ...NO_PRETENURE,
     txn,
     ...plan,
     isPessimistic: locksWrites,
@@ -199,7 +199,7 @@ function toCommitInfo(
 ): CommitInfo {
   const { txn, canUseAsyncCommit, canUseOnePc } = commitState.options;
   const { path, lag } = commitState;
-  return withJson({
+  return attachToJson({
     startTs: txn.startTs,
     commitTs,
     path,

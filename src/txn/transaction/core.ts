@@ -12,7 +12,7 @@ import { onAborted } from "../../async/sync/abort.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Timer } from "../../async/time/clock.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
-import { YOUNG } from "../../bytes/young_array.ts";
+import { NO_PRETENURE } from "../../bytes/young_array.ts";
 import { TikvError } from "../../errors.ts";
 import { anySignal, observeCall, runOperation, spanFor } from "../../observe/lifecycle.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
@@ -101,7 +101,7 @@ export class TransactionCore implements TransactionData {
       onHeld: (key, lock) => this.buffer.updateFlags(key, lockFlagChanges(lock)),
     });
     this.reads = new TransactionReads({
-      ...YOUNG,
+      ...NO_PRETENURE,
       txn,
       locks: this.locks,
       readTs,
@@ -203,7 +203,7 @@ export class TransactionCore implements TransactionData {
   /** Runs a foreground step and records its duration in `details`. */
   measured<T>(step: TransactionStep, operation: Operation, work: () => Promise<T>): Promise<T> {
     const { details } = this.settings;
-    return measureStep({ details, session: this.txn.session }, { ...YOUNG, step, operation }, work);
+    return measureStep({ details, session: this.txn.session }, { ...NO_PRETENURE, step, operation }, work);
   }
 
   /** Locks keys before the first read, and then advances the read timestamp to a new one from PD. */
@@ -331,7 +331,7 @@ export class TransactionCore implements TransactionData {
   ): Promise<CommitResult> {
     try {
       const source: CommitContext = {
-        ...YOUNG,
+        ...NO_PRETENURE,
         data: this,
         commitWait: this.#commitWait,
         keepAlive: (primary, options) => this.#heartbeat.start(primary, options),

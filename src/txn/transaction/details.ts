@@ -2,7 +2,7 @@
 
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { jsonFieldsOf } from "../../bytes/json_form.ts";
+import { toJsonObject } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
 import type { TrafficStats } from "../../region/traffic.ts";
 import type { DetailedResponse } from "../../rpc/commands/bodies.ts";
@@ -197,7 +197,7 @@ export class TransactionDetails {
   toJSON(): Record<string, unknown> {
     const { attempts, writtenKeys, writtenBytes, steps, requests, waits, locks, resolveMs } = this;
     const { time, writeTime, units, traffic, reads } = this;
-    return jsonFieldsOf({
+    return toJsonObject({
       ...{ attempts, writtenKeys, writtenBytes, steps, requests, waits, locks, resolveMs },
       ...{ time, writeTime, units, traffic, reads },
     });

@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { RequestSender } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../../region/send.ts";
-import { trafficOf } from "../../region/traffic.ts";
+import { sumTraffic } from "../../region/traffic.ts";
 import { type AttemptRecord, findAttemptRecord } from "../../rpc/attempt_record.ts";
 import type { WriteLockResolver } from "../identity.ts";
 import type { TransactionDetails, TransactionStep } from "./details.ts";
@@ -96,7 +96,7 @@ function instrumentSender(
         return response;
       } finally {
         recordResponse(response === STALE ? undefined : findAttemptRecord(response as object, records));
-        details.addTraffic(trafficOf(records));
+        details.addTraffic(sumTraffic(records));
         if (request.units !== undefined) details.addUnits(request.units);
       }
     },

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
-import { nameOf } from "../../bytes/utf8.ts";
+import { describeType } from "../../bytes/utf8.ts";
 import * as schema from "../../config/schema.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
@@ -397,7 +397,7 @@ const COMMON_FIELDS: schema.Fields<Omit<BeginOptions, "startTs">, ValidatedBegin
   details: schema.asGiven((name, details) => {
     // Not `instanceof`: after a hot reload the class belongs to another copy of the module.
     if (typeof details?.addAttempt === "function") return;
-    throw new TypeError(`Cannot use ${nameOf(details)} as "${name}": expected TransactionDetails`);
+    throw new TypeError(`Cannot use ${describeType(details)} as "${name}": expected TransactionDetails`);
   }),
   onMemoryChange: schema.callback(),
   onCommit: schema.callback(),

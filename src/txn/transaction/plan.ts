@@ -6,10 +6,10 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
-import { keyExistsMessage, shortKey } from "../../bytes/redact.ts";
+import { keyExistsMessage, redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
-import { YOUNG } from "../../bytes/young_array.ts";
+import { NO_PRETENURE } from "../../bytes/young_array.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import type { BufferEntry } from "../buffer/buffer_store.ts";
@@ -120,7 +120,7 @@ export async function planCommit(
   const primary = choosePrimary(data, mutations);
   if (data.locksWrites) data.locks.usePrimary(primary);
   return {
-    ...YOUNG,
+    ...NO_PRETENURE,
     mutations,
     primary,
     canUseAsyncCommit: canCommitInPrewrite && isRecoverable && !mayWait && fitsAsyncCommit(data, mutations) &&
@@ -316,7 +316,7 @@ function checkAssertion(
   if (assertion === "none") return undefined;
   const exists = locks.heldLock(key)?.exists;
   if (exists === undefined || exists === (assertion === "exists")) return undefined;
-  const redactedKey = shortKey(key, txn.session.settings.revealKeys);
+  const redactedKey = redactKey(key, txn.session.settings.revealKeys);
   return new AssertionFailedError(
     `Assertion "${assertion}" failed on key ${redactedKey} when it was locked`,
     {

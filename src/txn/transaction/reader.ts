@@ -11,9 +11,9 @@ import { assertKeySize } from "../../plan/size_limits.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import {
   type ByteSource,
+  createReadNames,
+  type PageOpener,
   type ReadNames,
-  readNamesOf,
-  type ScanPass,
   TypedReader,
 } from "../../plan/typed_reader.ts";
 import type { CallOptions } from "../../types.ts";
@@ -72,7 +72,7 @@ export class TransactionSource implements ByteSource {
     );
   }
 
-  scan(scan: ScanRequest): ScanPass {
+  scan(scan: ScanRequest): PageOpener {
     this.#core.assertActive(scan.name);
     return scanTransaction(this.#core, scan, this.#view);
   }
@@ -169,4 +169,4 @@ function* splitIntoBatches(keys: readonly Uint8Array[]): Generator<readonly Uint
 
 const BATCH_KEYS = 1_024;
 
-const READ_NAMES = readNamesOf("txn");
+const READ_NAMES = createReadNames("txn");

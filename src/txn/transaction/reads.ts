@@ -11,7 +11,7 @@ import type { TxnContext } from "../identity.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { KeyRead, ReadLog, ReadSet } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { DeadlockError, TikvError, WriteConflictError } from "../../errors.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
 
@@ -253,7 +253,7 @@ export class StatementRun {
     const { session } = this.#txn;
     for (const { target, forUpdateTs } of locked) {
       if (this.#readTs === undefined || forUpdateTs <= this.#readTs) continue;
-      const redactedKey = shortKey(target.key, session.settings.revealKeys);
+      const redactedKey = redactKey(target.key, session.settings.revealKeys);
       const error = new WriteConflictError(
         `Write conflict on key ${redactedKey}: written at ${forUpdateTs}, after the statement read it`,
         {

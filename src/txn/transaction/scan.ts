@@ -6,10 +6,10 @@ import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";
-import { pageCallsOf, rangeAfterKey } from "../../plan/scan.ts";
+import { createScanContext, rangeAfterKey } from "../../plan/scan.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import { runOperation } from "../../observe/lifecycle.ts";
-import type { Pages, ScanPass } from "../../plan/typed_reader.ts";
+import type { PageOpener, Pages } from "../../plan/typed_reader.ts";
 import type { Entry } from "../../types.ts";
 import type { BufferEntry, BufferView } from "../buffer/buffer_store.ts";
 import type { ScannedPage } from "../serializable/read_set.ts";
@@ -22,7 +22,7 @@ export function scanTransaction(
   core: TransactionCore,
   scan: ScanRequest,
   view: TransactionReadView,
-): ScanPass {
+): PageOpener {
   // A scan stays bound to the statement in which it was created.
   const { statement } = core.reads;
   const { session } = core.txn;
@@ -31,7 +31,7 @@ export function scanTransaction(
     core.reads.lastScan = { range: scan.range, limit };
     const read = (subScan: ScanRequest): Pages => {
       const start = { name: scan.name, options: scan, defaults: core.defaults };
-      const calls = pageCallsOf(session, start, timing);
+      const calls = createScanContext(session, start, timing);
       if (statement === undefined) return core.reads.snapshot.scanPages(subScan, calls);
       return lazyPages(
         () => runOperation(session, start, (operation) => statement.source(operation)),

@@ -3,7 +3,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import type { PageCalls } from "../../plan/scan.ts";
+import type { ScanContext } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
@@ -15,7 +15,7 @@ export interface SnapshotSource {
   /** Omits missing keys. */
   batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>>;
   /** Scans a range, prefetching one page. */
-  scanPages(scan: SnapshotScan, calls: PageCalls): Pages;
+  scanPages(scan: SnapshotScan, calls: ScanContext): Pages;
   /** Returns the keys read by `get` and `batchGet`, or none if there are more than `limit`. */
   cachedKeys?(limit: number): Uint8Array[];
   /** The number of committed keys in a range. */

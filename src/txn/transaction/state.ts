@@ -2,7 +2,7 @@
 
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { formatOwner, type ResolvingLock } from "../locks/lock.ts";
 
 /** Accepts reads, writes and locks, until commit or rollback. */
@@ -144,14 +144,14 @@ export interface UnfinishedTransaction {
 export function describeUnfinished({ startTs, lockWaits, calls, revealKeys }: UnfinishedTransaction): string {
   const lockWait = lockWaits.find(({ callerTs }) => callerTs === startTs);
   if (lockWait !== undefined) {
-    return `it is waiting for key ${shortKey(lockWait.key, revealKeys)}, locked by ${
+    return `it is waiting for key ${redactKey(lockWait.key, revealKeys)}, locked by ${
       formatOwner(lockWait.lockTs)
     }`;
   }
   const blockedWaiter = lockWaits.find(({ lockTs }) => lockTs === startTs);
   if (blockedWaiter !== undefined) {
     // Typically the callback has started another transaction and awaits it.
-    return `it holds the lock on key ${shortKey(blockedWaiter.key, revealKeys)}, which ${
+    return `it holds the lock on key ${redactKey(blockedWaiter.key, revealKeys)}, which ${
       formatOwner(blockedWaiter.callerTs)
     } in this client is waiting for; ` +
       "the callback must not await that transaction";

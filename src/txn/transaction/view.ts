@@ -2,8 +2,8 @@
 
 import { isPromise } from "../../async/runtime.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
-import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
-import { YOUNG } from "../../bytes/young_array.ts";
+import { describeType, type KeyInput } from "../../bytes/utf8.ts";
+import { NO_PRETENURE } from "../../bytes/young_array.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
   type ByteKeys,
@@ -19,7 +19,7 @@ import {
   type ViewCodecs,
   type ViewRange,
 } from "../../codec/coding.ts";
-import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
+import { checkBoolean, checkCallOptions, checkNames, checkNumber, optionNames } from "../../config/checks.ts";
 import { addToCounter, type Changed, type CountOf, resolveDelta } from "../../codec/counter.ts";
 import { isVersioned } from "../../codec/schema_codec.ts";
 import { checkScanOptions, remainingRange } from "../../plan/scan_options.ts";
@@ -93,7 +93,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       readonly isUnvalidated: boolean;
     },
   ) {
-    super(new TransactionSource(core, { ...YOUNG, writes: core.buffer, isUnvalidated }), coding);
+    super(new TransactionSource(core, { ...NO_PRETENURE, writes: core.buffer, isUnvalidated }), coding);
     this.#core = core;
     this.#coding = coding;
     this.#handle = handle;
@@ -383,7 +383,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return core.call({ name, isUser: true }, async () => {
       checkCallOptions(options, UPDATE_OPTION_NAMES);
       if (typeof change !== "function") {
-        throw new TypeError(`Cannot use ${nameOf(change)} as the update callback: expected a function`);
+        throw new TypeError(`Cannot use ${describeType(change)} as the update callback: expected a function`);
       }
       const encoded = this.#encodeKey(key);
       const { waitMs, ...call } = options ?? {};
@@ -515,7 +515,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
 function optionsError(options: unknown): TypeError {
   return new TypeError(
-    `Cannot use ${nameOf(options)} as options of txn.put(): ` +
+    `Cannot use ${describeType(options)} as options of txn.put(): ` +
       "it takes none, and only raw data has a native TTL",
   );
 }
@@ -528,19 +528,24 @@ function assertNotPipelined({ pipeline }: TransactionCore, action: string): void
   throw new TikvError("misuse", `Cannot ${action}: the transaction was begun with "pipelined"`);
 }
 
-const COMMIT_WAIT_OPTION_NAMES = namesOf<NonNullable<Parameters<Transaction["commitAfter"]>[1]>>({
+const COMMIT_WAIT_OPTION_NAMES = optionNames<NonNullable<Parameters<Transaction["commitAfter"]>[1]>>({
   timeoutMs: true,
 });
-const INSERT_OPTION_NAMES = namesOf<InsertOptions>({ lazy: true });
-const LOCK_OPTION_NAMES = namesOf<LockOptions>({ signal: true, timeoutMs: true, waitMs: true, shared: true });
-const READ_LOCK_OPTION_NAMES: ReadonlySet<string> = namesOf<ReadLockOptions>({
+const INSERT_OPTION_NAMES = optionNames<InsertOptions>({ lazy: true });
+const LOCK_OPTION_NAMES = optionNames<LockOptions>({
+  signal: true,
+  timeoutMs: true,
+  waitMs: true,
+  shared: true,
+});
+const READ_LOCK_OPTION_NAMES: ReadonlySet<string> = optionNames<ReadLockOptions>({
   signal: true,
   timeoutMs: true,
   waitMs: true,
   onlyIfExists: true,
   skipLocked: true,
 });
-const LOCK_SCAN_OPTION_NAMES: ReadonlySet<string> = namesOf<ScanForUpdateOptions>({
+const LOCK_SCAN_OPTION_NAMES: ReadonlySet<string> = optionNames<ScanForUpdateOptions>({
   signal: true,
   timeoutMs: true,
   limit: true,
@@ -549,7 +554,7 @@ const LOCK_SCAN_OPTION_NAMES: ReadonlySet<string> = namesOf<ScanForUpdateOptions
   waitMs: true,
   skipLocked: true,
 });
-const UPDATE_OPTION_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
+const UPDATE_OPTION_NAMES: ReadonlySet<string> = optionNames<UpdateOptions>({
   signal: true,
   timeoutMs: true,
   waitMs: true,

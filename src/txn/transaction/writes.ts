@@ -2,7 +2,7 @@
 // Buffered writes. A write throws immediately if it contradicts an earlier write or assertion of the
 // transaction.
 
-import { shortKey } from "../../bytes/redact.ts";
+import { redactKey } from "../../bytes/redact.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
 import { type FlagChange, hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { TransactionData } from "./data.ts";
@@ -86,7 +86,7 @@ function contradictionError(
   key: Uint8Array,
   assertion: string,
 ): TikvError<"misuse"> {
-  const redactedKey = shortKey(key, txn.session.settings.revealKeys);
+  const redactedKey = redactKey(key, txn.session.settings.revealKeys);
   return new TikvError(
     "misuse",
     `Cannot ${call} key ${redactedKey}: this transaction has asserted that it ${assertion}`,

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, codec, connect } from "../../../mod.ts";
 import { toRange } from "../../../src/bytes/key_range.ts";
-import { internalsOf } from "../../../src/client/internals.ts";
+import { getInternals } from "../../../src/client/internals.ts";
 import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
@@ -163,7 +163,7 @@ test("a transaction larger than the buffer is delivered whole, or in chunks with
     await client.transaction((txn) => {
       for (let i = 0; i < 100; i++) txn.put(`a${i}`, "x".repeat(2_000));
     });
-    const feeds = await internalsOf(client).feeds?.() ?? assert.fail();
+    const feeds = await getInternals(client).feeds?.() ?? assert.fail();
     for (const splitsTransactions of [false, true]) {
       const options = { since, maxBufferedBytes: 20_000, spillDirectory: tmpdir(), splitsTransactions };
       const reader = await feeds.startReader(

@@ -43,10 +43,10 @@ test("WaitQueue skips finished waiters, and requeue() inserts at the front", () 
     queue.recordDone();
   }
   assert.deepEqual([queue.size, [...queue].map(({ name }) => name)], [8, [1, 3, 4, 5, 6, 7, 8, 9]]);
-  const batch = queue.take(3);
+  const batch = queue.dequeue(3);
   assert.deepEqual([batch.map(({ name }) => name), queue.size], [[1, 3, 4], 5]);
   if (batch[0] !== undefined) batch[0].isDone = true;
   queue.requeue(batch);
-  assert.deepEqual([queue.size, queue.take(Infinity).map(({ name }) => name)], [7, [3, 4, 5, 6, 7, 8, 9]]);
-  assert.deepEqual([queue.size, queue.take(1)], [0, []]);
+  assert.deepEqual([queue.size, queue.dequeue(Infinity).map(({ name }) => name)], [7, [3, 4, 5, 6, 7, 8, 9]]);
+  assert.deepEqual([queue.size, queue.dequeue(1)], [0, []]);
 });

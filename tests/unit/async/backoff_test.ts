@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { BackoffKind, BackoffName, BackoffWait } from "../../../src/async/operation/backoff.ts";
-import { BACKOFF_KINDS, Backoffer, nextWaitMs } from "../../../src/async/operation/backoff.ts";
+import type { BackoffConfig, BackoffEvent, BackoffName } from "../../../src/async/operation/backoff.ts";
+import { BACKOFF_CONFIGS, Backoffer, nextBackoffMs } from "../../../src/async/operation/backoff.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { TikvError, TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
@@ -13,7 +13,7 @@ const NO_TIMEOUT = { timeoutMs: Infinity };
 
 interface Setup {
   readonly clock: ManualClock;
-  readonly waits: BackoffWait[];
+  readonly waits: BackoffEvent[];
   readonly deadline: Deadline;
   readonly backoffs: Backoffer;
 }
@@ -24,13 +24,13 @@ function setup({ timeoutMs = Infinity, budgetMs, signal }: {
   signal?: AbortSignal;
 } = {}): Setup {
   const clock = new ManualClock();
-  const waits: BackoffWait[] = [];
+  const waits: BackoffEvent[] = [];
   const deadline = Deadline.after(clock, timeoutMs, signal);
   const options = {
     deadline,
     random: new SeededRandom(1),
     budgetMs,
-    onWait: (wait: BackoffWait) => waits.push(wait),
+    onWait: (wait: BackoffEvent) => waits.push(wait),
   };
   return { clock, waits, deadline, backoffs: new Backoffer(options) };
 }
@@ -59,13 +59,13 @@ test("[BO-010] [TXN-014] the backoff parameters match client-go", () => {
     regionNotInitialized: [2, 1000, "none"],
     isWitness: [1000, 10000, "equal"],
   };
-  const actual = Object.entries(BACKOFF_KINDS).map((
+  const actual = Object.entries(BACKOFF_CONFIGS).map((
     [name, { baseMs, capMs, jitter }],
   ) => [name, [baseMs, capMs, jitter]]);
   assert.deepEqual(Object.fromEntries(actual), rows);
 });
 
-const backoffKind = (jitter: BackoffKind["jitter"], baseMs = 100, capMs = 1000): BackoffKind => ({
+const backoffKind = (jitter: BackoffConfig["jitter"], baseMs = 100, capMs = 1000): BackoffConfig => ({
   baseMs,
   capMs,
   jitter,
@@ -75,7 +75,7 @@ const backoffKind = (jitter: BackoffKind["jitter"], baseMs = 100, capMs = 1000):
 test("[BO-002] without jitter, the backoff doubles from at least 2 ms up to the cap", () => {
   const random = new SeededRandom(1);
   const waits = [0, 1, 2, 3, 4, 5, 1000].map((attempts) =>
-    nextWaitMs(backoffKind("none", 1, 50), { attempts, lastMs: 0, random })
+    nextBackoffMs(backoffKind("none", 1, 50), { attempts, lastMs: 0, random })
   );
   assert.deepEqual(waits, [2, 4, 8, 16, 32, 50, 50]);
 });
@@ -87,12 +87,12 @@ test("[BO-002] jitter stays within its bounds and covers most of the range", () 
     const [low, high] = bounds[jitter];
     const waits = Array.from(
       { length: 2000 },
-      () => nextWaitMs(backoffKind(jitter), { attempts: 2, lastMs: 300, random }),
+      () => nextBackoffMs(backoffKind(jitter), { attempts: 2, lastMs: 300, random }),
     );
     assert.ok(waits.every((wait) => wait >= low && wait < high), jitter);
     assert.ok(Math.min(...waits) < low + 10 && Math.max(...waits) > high - 10, jitter);
   }
-  const cappedWaitMs = nextWaitMs(backoffKind("decorrelated"), {
+  const cappedWaitMs = nextBackoffMs(backoffKind("decorrelated"), {
     attempts: 9,
     lastMs: 1e6,
     random: { next: () => 0.99 },

@@ -28,7 +28,7 @@ test("DeadlineTimer reuses its timer after pause(), and keeps the process alive 
   for (const expiryMs of [100, 110, 120]) {
     deadlineTimer.arm(nextExpiryMs = expiryMs);
     assert.deepEqual(timers, [{ isKept: true }]);
-    deadlineTimer.pause();
+    deadlineTimer.unref();
     assert.deepEqual(timers, [{ isKept: false }]);
   }
   deadlineTimer.arm(nextExpiryMs = 130);
@@ -36,13 +36,13 @@ test("DeadlineTimer reuses its timer after pause(), and keeps the process alive 
   assert.deepEqual([expiryTimes, timers.at(-1)], [[130], { isKept: true }]);
 
   deadlineTimer.arm(nextExpiryMs = 2_000);
-  deadlineTimer.pause();
+  deadlineTimer.unref();
   deadlineTimer.arm(nextExpiryMs = 1_500);
   await manualClock.advance(1_000);
   assert.deepEqual(expiryTimes, [130, 1_500]);
 
   deadlineTimer.arm(3_000);
-  deadlineTimer.pause();
+  deadlineTimer.unref();
   deadlineTimer.stop();
   assert.equal(manualClock.pendingTimers, 0);
 });

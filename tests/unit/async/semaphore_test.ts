@@ -20,12 +20,12 @@ test("acquire() grants up to the permit count and queues the rest in FIFO order"
   });
   const first = await (permits[0] as (typeof permits)[0]);
   await permits[1];
-  assert.deepEqual([admissionOrder, semaphore.free, semaphore.waiting], [[0, 1], 0, 2]);
+  assert.deepEqual([admissionOrder, semaphore.available, semaphore.waiting], [[0, 1], 0, 2]);
   first.release();
   await permits[2];
   // A second release() must be a no-op.
   first.release();
-  assert.deepEqual([admissionOrder, semaphore.free, semaphore.waiting], [[0, 1, 2], 0, 1]);
+  assert.deepEqual([admissionOrder, semaphore.available, semaphore.waiting], [[0, 1, 2], 0, 1]);
   (await (permits[1] as (typeof permits)[0]))[Symbol.dispose]();
   await permits[3];
   assert.deepEqual(admissionOrder, [0, 1, 2, 3]);
@@ -41,7 +41,7 @@ test("a waiter that times out is dequeued and its timer is canceled", async () =
   assert.deepEqual([semaphore.waiting, clock.pendingTimers], [1, 0]);
   permit.release();
   (await next).release();
-  assert.equal(semaphore.free, 1);
+  assert.equal(semaphore.available, 1);
 });
 
 test("granting a permit cancels the waiter's timer", async () => {
@@ -58,7 +58,7 @@ test("acquire() rejects with the abort reason even if a permit is free", async (
   const deadline = new Deadline(clock, Infinity, AbortSignal.abort(reason));
   const semaphore = new Semaphore(1);
   await assert.rejects(semaphore.acquire(deadline, "enter"), (error) => error === reason);
-  assert.equal(semaphore.free, 1);
+  assert.equal(semaphore.available, 1);
 });
 
 test("tryAcquire() returns undefined instead of waiting if no permit is free", () => {

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import * as fc from "fast-check";
 import { escapeBytes } from "../../../src/bytes/escaped.ts";
 import { hex, parseHex } from "../../../src/bytes/hex.ts";
-import { shortKey } from "../../../src/bytes/redact.ts";
+import { redactKey } from "../../../src/bytes/redact.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { keys } from "../../helpers/arbitraries.ts";
 
@@ -38,11 +38,11 @@ test("escapeBytes() keeps printable ASCII and escapes all other bytes", () => {
 });
 
 test("shortKey() redacts the key and prints only its length unless revealKeys is set", () => {
-  assert.equal(shortKey(Uint8Array.of(1, 2), false), "<redacted> (2 bytes)");
-  assert.equal(shortKey(Uint8Array.of(1), false), "<redacted> (1 byte)");
-  assert.equal(shortKey(Uint8Array.of(), false), "<redacted> (0 bytes)");
-  assert.equal(shortKey(Uint8Array.of(1, 0xab), true), "01ab");
-  assert.equal(shortKey(Uint8Array.of(), true), "(empty)");
-  assert.equal(shortKey(new Uint8Array(32), true), "00".repeat(32));
-  assert.equal(shortKey(new Uint8Array(33), true), `${"00".repeat(32)}... (33 bytes)`);
+  assert.equal(redactKey(Uint8Array.of(1, 2), false), "<redacted> (2 bytes)");
+  assert.equal(redactKey(Uint8Array.of(1), false), "<redacted> (1 byte)");
+  assert.equal(redactKey(Uint8Array.of(), false), "<redacted> (0 bytes)");
+  assert.equal(redactKey(Uint8Array.of(1, 0xab), true), "01ab");
+  assert.equal(redactKey(Uint8Array.of(), true), "(empty)");
+  assert.equal(redactKey(new Uint8Array(32), true), "00".repeat(32));
+  assert.equal(redactKey(new Uint8Array(33), true), `${"00".repeat(32)}... (33 bytes)`);
 });

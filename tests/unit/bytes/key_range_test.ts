@@ -16,9 +16,9 @@ import {
   keyAfter,
   type KeyRange,
   prefixEnd,
+  prefixRange,
   type RangeInput,
   toRange,
-  underPrefix,
 } from "../../../src/bytes/key_range.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { keys } from "../../helpers/arbitraries.ts";
@@ -101,7 +101,7 @@ test("[TXN-156] keyAfter() returns the immediate successor", () => {
 
 test("underPrefix() preserves range membership and excludes keys outside the prefix", () => {
   fc.assert(fc.property(shortKeys(), ranges(), shortKeys(), shortKeys(), (prefix, range, key, otherKey) => {
-    const prefixedRange = underPrefix(prefix, range);
+    const prefixedRange = prefixRange(prefix, range);
     assert.equal(contains(prefixedRange, Uint8Array.of(...prefix, ...key)), contains(range, key));
     if (!startsWith(otherKey, prefix)) assert.equal(contains(prefixedRange, otherKey), false);
   }));

@@ -117,7 +117,7 @@ test("bytes() returns a view of the field", () => {
 test("ownBytes() returns an exact-size copy for any length", () => {
   for (const length of [0, 1, 32, 33, 5_000]) {
     const encoded = bytesField(length);
-    const copy = new ProtoReader(encoded).ownBytes();
+    const copy = new ProtoReader(encoded).copyBytes();
     encoded.fill(0xee);
     assert.deepEqual([...copy], pattern(length));
     assert.equal(copy.buffer.byteLength, length);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
-import { nameOf, toBytes, utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
+import { describeType, toBytes, utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { texts } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
@@ -71,7 +71,9 @@ test("toBytes() accepts a Uint8Array from another realm", () => {
 });
 
 test("nameOf() describes a value's type without revealing its content", () => {
-  const descriptions = [undefined, null, "secret", 1, {}, [], new Map(), Object.create(null)].map(nameOf);
+  const descriptions = [undefined, null, "secret", 1, {}, [], new Map(), Object.create(null)].map(
+    describeType,
+  );
   assert.deepEqual(descriptions, [
     "undefined",
     "null",

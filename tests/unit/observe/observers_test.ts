@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClientEvent, Observer } from "../../../src/observe/events.ts";
 import type { LoggerLike } from "../../../src/observe/logger.ts";
-import { observerOf } from "../../../src/observe/observers.ts";
+import { createObserver } from "../../../src/observe/observers.ts";
 import { GuardedTracer } from "../../../src/observe/tracer.ts";
 
 const OBSERVER_ERROR = new Error("broken");
@@ -42,7 +42,7 @@ const ignoredErrorWarning = (name: string, type: string): ClientEvent => ({
 
 test("an observer's exception is logged as a warning, once per event type", async () => {
   const lines: unknown[][] = [];
-  const observe = observerOf({ observe: fail, logger: loggerTo(lines) });
+  const observe = createObserver({ observe: fail, logger: loggerTo(lines) });
   const printed = await captureConsoleErrors(() => [STORE, STORE, LEADER].forEach(observe));
   assert.deepEqual(lines.filter(([level]) => level === "warn"), [
     [
@@ -67,7 +67,7 @@ test("an observer's rejection is reported like an exception and is not left unha
     if (event.type === "store") await Promise.reject(OBSERVER_ERROR);
   };
   const printed = await captureConsoleErrors(async () => {
-    observerOf({ observe })(STORE);
+    createObserver({ observe })(STORE);
     for (let tick = 0; tick < 5; tick++) await Promise.resolve();
   });
   assert.deepEqual(events, [STORE, ignoredErrorWarning("observe", "store")]);
@@ -77,13 +77,13 @@ test("an observer's rejection is reported like an exception and is not left unha
 test("a logger's exception is reported to the observer", async () => {
   const events: ClientEvent[] = [];
   const logger: LoggerLike = { debug: fail, info: fail, warn: fail, error: fail };
-  const observe = observerOf({ observe: (event) => void events.push(event), logger });
+  const observe = createObserver({ observe: (event) => void events.push(event), logger });
   assert.deepEqual(await captureConsoleErrors(() => observe(STORE)), []);
   assert.deepEqual(events, [ignoredErrorWarning("logger", "store"), STORE]);
 });
 
 test("a throwing observer without a logger is reported on the console", async () => {
-  const printed = await captureConsoleErrors(() => [STORE, STORE].forEach(observerOf({ observe: fail })));
+  const printed = await captureConsoleErrors(() => [STORE, STORE].forEach(createObserver({ observe: fail })));
   assert.deepEqual(printed, [[
     'tikv: Ignored an error from "observe" on an event of type "store"',
     OBSERVER_ERROR,

@@ -11,8 +11,8 @@ import { PublicCall } from "../../../src/observe/lifecycle.ts";
 import {
   type LoadPage,
   nestedPageCall,
-  type PageCalls,
   type PageRequest,
+  type ScanContext,
   scanPages,
 } from "../../../src/plan/scan.ts";
 import { checkScanOptions, type ScanRequest } from "../../../src/plan/scan_options.ts";
@@ -37,7 +37,7 @@ function rangeOf(start: string, end: string): KeyRange {
   return { start: utf8Encode(start), end: utf8Encode(end) };
 }
 
-type Overrides = Partial<ScanRequest & PageCalls & { load: LoadPage<Entry> }>;
+type Overrides = Partial<ScanRequest & ScanContext & { load: LoadPage<Entry> }>;
 
 interface Table {
   readonly regions: FakeRegions;

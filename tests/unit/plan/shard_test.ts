@@ -81,7 +81,7 @@ test("[RAW-021] sendItems() regroups only the shard whose region was stale", asy
     keyOf: utf8Encode,
     maxSize: 10,
     request: (items) => regions.request(COMMANDS.RawBatchDelete, { keys: items.map(utf8Encode) }),
-    take: (_, items) => handled.push(items.join()),
+    onResponse: (_, items) => handled.push(items.join()),
   }, operationOn());
   assert.deepEqual(handled.sort(), ["a", "n", "z"]);
   assert.deepEqual(regions.targets.sort(), ["-m", "m-", "m-t", "t-"]);
@@ -96,7 +96,7 @@ test("[RAW-011] sendRange() clamps the range to each region instead of relying o
       sent.push(formatRange(range));
       return regions.request(COMMANDS.RawDeleteRange, { startKey: range.start, endKey: range.end });
     },
-    take: () => {},
+    onResponse: () => {},
   }, operationOn());
   assert.deepEqual(sent, ["a-b", "b-d", "d-"]);
 });
@@ -115,7 +115,7 @@ test("[RAW-011] sendRange() locates the regions of a long range in batches and s
     range: rangeOf("", ""),
     request: (range) =>
       regions.request(COMMANDS.RawDeleteRange, { startKey: range.start, endKey: range.end }),
-    take: () => handled++,
+    onResponse: () => handled++,
   }, operationOn());
   assert.equal(handled, 6);
   assert.deepEqual(regions.targets.sort(), ["-b", "b-d", "d-e", "d-f", "e-f", "f-h", "h-"]);

@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { RecentRegions } from "../../../src/region/cache/cached.ts";
-import { type PeerContext, peerOf, Region } from "../../../src/region/cache/region.ts";
+import { type PeerContext, Region, toPeerInit } from "../../../src/region/cache/region.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
 import { bytes, peerMeta, regionMeta } from "../../helpers/region_fixture.ts";
 
 function region(): Region {
-  const peers = [peerOf(peerMeta(1n, 1n), new CachedStore(1n))];
+  const peers = [toPeerInit(peerMeta(1n, 1n), new CachedStore(1n))];
   return new Region({ meta: regionMeta(1n, "a", "b"), peers, leaderIndex: 0 });
 }
 

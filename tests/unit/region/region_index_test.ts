@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { compareBytes } from "../../../src/bytes/compare.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
-import { peerOf, Region } from "../../../src/region/cache/region.ts";
+import { Region, toPeerInit } from "../../../src/region/cache/region.ts";
 import { RegionIndex } from "../../../src/region/cache/region_index.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { bytes, peerMeta, regionMeta, type RegionOverrides } from "../../helpers/region_fixture.ts";
 
 function region(id: bigint, start: string, end: string, overrides?: RegionOverrides): Region {
   const meta = regionMeta(id, start, end, overrides);
-  return new Region({ meta, peers: [peerOf(peerMeta(id, 1n), new CachedStore(1n))], leaderIndex: 0 });
+  return new Region({ meta, peers: [toPeerInit(peerMeta(id, 1n), new CachedStore(1n))], leaderIndex: 0 });
 }
 
 function indexOf(...regions: Region[]): RegionIndex {

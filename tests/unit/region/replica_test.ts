@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { peerOf, Region } from "../../../src/region/cache/region.ts";
+import { Region, toPeerInit } from "../../../src/region/cache/region.ts";
 import {
   ReplicaSelector,
   type ReplicaTarget,
@@ -23,7 +23,7 @@ interface Options {
 function setup(options: Options = {}): { region: Region; selector: ReplicaSelector } {
   const meta = regionMeta(1n, "", "");
   const peers = [1n, 2n, 3n].map((id) =>
-    peerOf({
+    toPeerInit({
       ...peerMeta(1n, id),
       role: options.learners?.includes(id) === true ? "learner" : "voter",
     }, new CachedStore(id))
@@ -128,7 +128,7 @@ describe("ReplicaSelector", () => {
     for (let i = 0; i < 10; i++) next(selector);
     assert.equal(next(selector).state, "probe");
     region.setLeader(0);
-    selector.onLeaderKnown(0);
+    selector.onLeaderHint(0);
     assert.equal(formatTarget(selector.next()), "leader 1");
     assert.equal(next(selector).state, "probe");
     assert.equal(formatTarget(selector.next()), "none");

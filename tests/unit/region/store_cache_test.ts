@@ -60,13 +60,13 @@ describe("StoreCache", () => {
 
   it("[REG-030] allows only valid state transitions", () => {
     const store = new CachedStore(1n);
-    assert.equal(store.moveTo("needs-check"), false);
-    assert.equal(store.moveTo("resolved"), true);
-    assert.equal(store.moveTo("needs-check"), true);
-    assert.equal(store.moveTo("resolved"), true);
-    assert.equal(store.moveTo("tombstone"), true);
+    assert.equal(store.transition("needs-check"), false);
+    assert.equal(store.transition("resolved"), true);
+    assert.equal(store.transition("needs-check"), true);
+    assert.equal(store.transition("resolved"), true);
+    assert.equal(store.transition("tombstone"), true);
     for (const state of ["unresolved", "resolved", "needs-check", "tombstone"] as const) {
-      assert.equal(store.moveTo(state), false, state);
+      assert.equal(store.transition(state), false, state);
     }
   });
 

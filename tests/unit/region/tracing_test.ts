@@ -7,7 +7,7 @@ import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
 import { ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { noopObserver } from "../../../src/observe/events.ts";
-import { requestTracerOf } from "../../../src/observe/request_trace.ts";
+import { createRequestTracer } from "../../../src/observe/request_trace.ts";
 import { GuardedTracer, type TracerLike } from "../../../src/observe/tracer.ts";
 import { failure, regionError, RegionFixture, type StoreStep } from "../../helpers/region_fixture.ts";
 import { flattenSpans, spanNames } from "../../helpers/span_tree.ts";
@@ -144,7 +144,7 @@ describe("Region request tracing", () => {
   });
 
   it("[OBS-053] [REG-052] requests include the trace ID and trace control flags", async () => {
-    await using fixture = new RegionFixture({ requestTrace: requestTracerOf(undefined, noopObserver) });
+    await using fixture = new RegionFixture({ requestTrace: createRequestTracer(undefined, noopObserver) });
     const traceId = "0af7651916cd43dd8448eb211c80319c";
     const span = { setAttribute: () => {}, end: () => {}, spanContext: () => ({ traceId }) };
     await enableTracing(fixture, {
@@ -169,7 +169,7 @@ describe("Region request tracing", () => {
       () => ({ id: "no digits" }),
     ];
     const warnings: string[] = [];
-    const requestTrace = requestTracerOf(
+    const requestTrace = createRequestTracer(
       () => results.shift()?.(),
       (event) => void warnings.push(event.type),
     );
