@@ -14,7 +14,7 @@ import { temporaryFiles } from "../helpers/command_line.ts";
 interface Diagnosis {
   readonly code: number;
   /** The failed checks, in order. */
-  readonly failedChecks: readonly string[];
+  readonly bad: readonly string[];
   /** The hints of all checks, without duplicates. */
   readonly advice: readonly string[];
 }
@@ -28,14 +28,14 @@ async function diagnose(pd: string, ...args: readonly string[]): Promise<Diagnos
   const code = await main(["--pd", pd, "--timeout-ms", "1500", "--json", ...args, "doctor"], print);
   return {
     code,
-    failedChecks: findings.filter(({ isGood }) => !isGood).map(({ what }) => what),
+    bad: findings.filter(({ isGood }) => !isGood).map(({ what }) => what),
     advice: [...new Set(findings.flatMap(({ advice }) => advice ?? []))],
   };
 }
 
 function assertHint(diagnosis: Diagnosis, failedChecks: readonly string[], advice: RegExp): void {
   assert.deepEqual(
-    [diagnosis.code, diagnosis.failedChecks, diagnosis.advice.length],
+    [diagnosis.code, diagnosis.bad, diagnosis.advice.length],
     [3, failedChecks, 1],
     JSON.stringify(diagnosis),
   );

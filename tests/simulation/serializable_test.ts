@@ -7,14 +7,14 @@ import { simulateMixed } from "./mixed_workload.ts";
 import { forEachSeed } from "./seeds.ts";
 
 test("serializable transactions are equivalent to a serial execution in commit timestamp order", async () => {
-  let [committed, lockedAhead] = [0, 0];
+  let [committed, preLocked] = [0, 0];
   const isDefaultSeeds = await forEachSeed(2, async (seed) => {
     const result = await simulateMixed(seed, "serializable");
     committed += result.committed;
-    lockedAhead += result.preLocked;
+    preLocked += result.preLocked;
     assert.deepEqual(result.anomalies, []);
   }, { differByRuntime: true });
   if (isDefaultSeeds) {
-    assert.ok(committed > 60 && lockedAhead > 0, `${committed} committed, ${lockedAhead} locked ahead`);
+    assert.ok(committed > 60 && preLocked > 0, `${committed} committed, ${preLocked} locked ahead`);
   }
 });

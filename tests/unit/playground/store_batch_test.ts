@@ -107,8 +107,8 @@ test("a coprocessor DAG request returns an unsupported-type error", async () => 
   await using store = await start();
   const context = contextFor(store.cluster.regionOf("a"));
   store.send([1n, { cmd: { case: "Coprocessor", value: { context, tp: 103n } } } as BatchRequest]);
-  const [reply] = await store.stream.until(1);
-  const [response] = reply?.responses ?? [];
+  const [batchResponse] = await store.stream.until(1);
+  const [response] = batchResponse?.responses ?? [];
   assert.match(
     response?.cmd.case === "Coprocessor" ? response.cmd.value.otherError : "",
     /^unsupported tp 103/,

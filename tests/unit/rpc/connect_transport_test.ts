@@ -159,8 +159,8 @@ test("stream() cancels the call and the input when its consumer exits early", as
     }
   }
   const response = await connect.stream(PD.method.tso, undefined, undefined, undefined, endlessInput());
-  for await (const reply of response.message) {
-    assert.equal(reply.count, 1);
+  for await (const rpcResponse of response.message) {
+    assert.equal(rpcResponse.count, 1);
     break;
   }
   for (let tick = 0; tick < 50; tick++) await undefined;

@@ -386,11 +386,11 @@ test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadloc
       await pessimisticTxn.commit();
       return fixture.clock.now();
     });
-    const [doneAt, { kind }] = await fixture.run(Promise.all([locked, commitError])) as [
+    const [finishedAt, { kind }] = await fixture.run(Promise.all([locked, commitError])) as [
       number,
       { kind: string },
     ];
-    assert.ok(doneAt - before < 4_000, `it took ${doneAt - before} ms`);
+    assert.ok(finishedAt - before < 4_000, `it took ${finishedAt - before} ms`);
     assert.equal(kind, "write-conflict");
     assert.deepEqual(await fixture.read("a", "x"), ["locked", "locked"]);
   }
