@@ -96,7 +96,8 @@ export function register(
     timers.setSystemTime(1_000);
     const dates = [new Date()];
     timers.useRealTimers();
-    // Vitest installs another Date class for this call alone. Jest requires fake timers for it.
+    // In Vitest, setSystemTime() without fake timers installs another Date class. Jest requires fake timers
+    // for it.
     if (!("stubGlobal" in timers)) timers.useFakeTimers();
     timers.setSystemTime(1_000);
     dates.push(new Date());
