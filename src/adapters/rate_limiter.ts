@@ -75,7 +75,7 @@ interface CounterState {
   readonly points: number;
   /** The remaining TTL in milliseconds; -1 without expiry. */
   readonly remainingMs: number;
-  readonly isFirst: boolean;
+  readonly isFirstInWindow: boolean;
 }
 
 /** Creates the limiter class. */
@@ -104,9 +104,9 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
     _getRateLimiterRes(
       _key: string,
       _changedPoints: number,
-      { points, remainingMs, isFirst }: CounterState,
+      { points, remainingMs, isFirstInWindow }: CounterState,
     ): object {
-      return new RateLimiterRes(Math.max(this.points - points, 0), remainingMs, points, isFirst);
+      return new RateLimiterRes(Math.max(this.points - points, 0), remainingMs, points, isFirstInWindow);
     }
 
     // With an empty `keyPrefix`, the package passes numeric keys unconverted.
@@ -118,7 +118,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       return {
         points: counter.value.value,
         remainingMs: remainingMsOf(counter.expiresAtMs, counters.nowMs),
-        isFirst: false,
+        isFirstInWindow: false,
       };
     }
 
@@ -157,7 +157,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
         return {
           points: sum,
           remainingMs: remainingMsOf(expiresAtMs, counters.nowMs),
-          isFirst: previous === undefined,
+          isFirstInWindow: previous === undefined,
         };
       });
     }

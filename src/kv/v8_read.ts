@@ -243,7 +243,7 @@ class V8Reader {
     const flags = this.#version >= VIEW_FLAGS_VERSION ? this.#reader.varint32() : 0;
     const tracksLength = buffer.resizable && (flags & VIEW_FLAG.tracksLength) !== 0;
     return this.#registerObject(
-      new kind.make(buffer, offset, tracksLength ? undefined : length / kind.elementBytes),
+      new kind.viewClass(buffer, offset, tracksLength ? undefined : length / kind.elementBytes),
     );
   }
 
@@ -255,7 +255,7 @@ class V8Reader {
     }
     const kind = VIEW_KINDS.get(NODE_VIEWS.charCodeAt(index));
     if (kind === undefined) throw decodeError("it has a host object of an unknown kind");
-    return this.#objects[objectId] = new kind.make(
+    return this.#objects[objectId] = new kind.viewClass(
       this.#readBytes(this.#reader.varint32()).slice().buffer,
       0,
     );

@@ -78,26 +78,28 @@ export const ERROR_KINDS: ReadonlyMap<number, ErrorClass> = new Map<number, Erro
 type ViewClass = new (buffer: ArrayBuffer, byteOffset: number, length?: number) => ArrayBufferView;
 
 /** `ArrayBufferView` tags, with their element sizes. */
-export const VIEW_KINDS: ReadonlyMap<number, { readonly make: ViewClass; readonly elementBytes: number }> =
-  new Map(
-    ([
-      [0x62, Int8Array, 1], // b
-      [0x42, Uint8Array, 1], // B
-      [0x43, Uint8ClampedArray, 1], // C
-      [0x77, Int16Array, 2], // w
-      [0x57, Uint16Array, 2], // W
-      [0x64, Int32Array, 4], // d
-      [0x44, Uint32Array, 4], // D
-      [0x68, globalThis.Float16Array, 2], // h, not in Node 22
-      [0x66, Float32Array, 4], // f
-      [0x46, Float64Array, 8], // F
-      [0x71, BigInt64Array, 8], // q
-      [0x51, BigUint64Array, 8], // Q
-      [0x3f, DataView, 1], // ?
-    ] as const).filter(([, make]) => make !== undefined).map((
-      [tag, make, elementBytes],
-    ) => [tag, { make: make as ViewClass, elementBytes }]),
-  );
+export const VIEW_KINDS: ReadonlyMap<
+  number,
+  { readonly viewClass: ViewClass; readonly elementBytes: number }
+> = new Map(
+  ([
+    [0x62, Int8Array, 1], // b
+    [0x42, Uint8Array, 1], // B
+    [0x43, Uint8ClampedArray, 1], // C
+    [0x77, Int16Array, 2], // w
+    [0x57, Uint16Array, 2], // W
+    [0x64, Int32Array, 4], // d
+    [0x44, Uint32Array, 4], // D
+    [0x68, globalThis.Float16Array, 2], // h, not in Node 22
+    [0x66, Float32Array, 4], // f
+    [0x46, Float64Array, 8], // F
+    [0x71, BigInt64Array, 8], // q
+    [0x51, BigUint64Array, 8], // Q
+    [0x3f, DataView, 1], // ?
+  ] as const).filter(([, viewClass]) => viewClass !== undefined).map((
+    [tag, viewClass, elementBytes],
+  ) => [tag, { viewClass: viewClass as ViewClass, elementBytes }]),
+);
 
 /** RegExp flags by bit; bit 6 has no letter. */
 export const REG_EXP_FLAGS: readonly string[] = ["g", "i", "m", "y", "u", "s", "", "d", "v"];

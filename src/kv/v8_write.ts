@@ -201,8 +201,9 @@ class V8Writer {
   }
 
   #view(value: ArrayBufferView): void {
-    const [typeTag] = [...VIEW_KINDS].find(([, { make }]) => isInstanceOf(value, make, make.name)) ??
-      throwUnserializable(value);
+    const [typeTag] =
+      [...VIEW_KINDS].find(([, { viewClass }]) => isInstanceOf(value, viewClass, viewClass.name)) ??
+        throwUnserializable(value);
     // Copy a Node `Buffer`, because its backing `ArrayBuffer` is a pool that also holds unrelated data.
     const { buffer, byteOffset, byteLength } = "readUInt8" in value
       ? new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))

@@ -90,7 +90,7 @@ async function rows(text: string, dialect: Partial<CsvDialect> = {}): Promise<(r
   return items.map(({ record }) => record);
 }
 
-test("csvParser() handles quotes, escaped quotes, quoted newlines and all line endings", async () => {
+test("the CSV parser handles quotes, escaped quotes, quoted newlines and all line endings", async () => {
   assert.deepEqual(await rows('a,"b, ""c"""\r\n"1\r\n2",\n\n   \n"",x\ry,z'), [
     ["a", 'b, "c"'],
     ["1\r\n2", ""],
@@ -101,7 +101,7 @@ test("csvParser() handles quotes, escaped quotes, quoted newlines and all line e
   assert.deepEqual(await rows('5" pipe\t"a"\n', { separator: "\t", isUnquoted: true }), [['5" pipe', '"a"']]);
 });
 
-test("csvParser() reports the line and column of malformed quoting", async () => {
+test("the CSV parser reports the line and column of malformed quoting", async () => {
   const cases: readonly (readonly [text: string, position: string, pattern: RegExp])[] = [
     ['a,b\n1,"x\n2,3\n', "2:3", /^this quote is never closed/],
     ['a,b\n1,"x"y\n', "2:6", /^found "y" after the closing quote; expected a separator/],
@@ -121,7 +121,7 @@ async function objects(text: string): Promise<string[]> {
   );
 }
 
-test("jsonParser() reads JSON Lines, multi-line objects and arrays", async () => {
+test("the JSON parser reads JSON Lines, multi-line objects and arrays", async () => {
   const [a, b] = ['{"key":"}{","value":"\\"]"}', '{\n  "key": "b",\n  "more": [{}, [1]]\n}'];
   for (const text of [`${a}\n${b}\n`, `${a}${b}`, `[${a},${b}]`, ` [\r\n${a}\r\n, ${b} ]\r\n`]) {
     assert.deepEqual(await objects(text), [a, b], text);
@@ -129,7 +129,7 @@ test("jsonParser() reads JSON Lines, multi-line objects and arrays", async () =>
   assert.deepEqual(await objects("[]"), []);
 });
 
-test("jsonParser() reports the line, column and cause of a syntax error", async () => {
+test("the JSON parser reports the line, column and cause of a syntax error", async () => {
   const validRow = '{"key":"a","value":"b"}';
   const cases: readonly (readonly [text: string, position: string, pattern: RegExp])[] = [
     [
@@ -183,7 +183,7 @@ test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
   );
 });
 
-test("recordsOf() yields the same records and positions for every chunk size", async () => {
+test("parseRecords() yields the same records and positions for every chunk size", async () => {
   const csv = 'id,text\r\n1,"a ""b""\r\n, c"\r\n\r\n2,d\r3,""\n4,e';
   const json = '[{"key":"a\\"","value":"}"},\r\n {"key":"b"}\r]\r\n';
   async function check<T>(text: string, parser: () => RecordParser<T>): Promise<void> {
@@ -214,7 +214,7 @@ async function table(
   return items.map((row) => hints.columns.map((column) => row.text(column, "value")));
 }
 
-test("rowsOf() detects the separator and skips titles above the header", async () => {
+test("readRows() detects the separator and skips titles above the header", async () => {
   const expected = [["1", "Ada"], ["2", "Grace, H."]];
   const columns = ["id", "name"];
   for (
@@ -237,7 +237,7 @@ test("rowsOf() detects the separator and skips titles above the header", async (
   );
 });
 
-test("rowsOf() rejects a missing column, a wrong cell count and an ambiguous separator", async () => {
+test("readRows() rejects a missing column, a wrong cell count and an ambiguous separator", async () => {
   await assert.rejects(table("id;name\n1;Ada\n", { columns: ["key"] }), {
     message: /^found the columns "id", "name", expected "key": select columns with --key-column/,
   });

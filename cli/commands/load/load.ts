@@ -83,7 +83,7 @@ class LoadRun {
   readonly #mapper: RowMapper;
   readonly #escapeDetector: EscapeDetector;
   readonly #validator: RowValidator;
-  readonly #notes = new LineDiagnostics();
+  readonly #diagnostics = new LineDiagnostics();
   readonly #restoresTtl: boolean;
   writer: LoadWriter | undefined;
 
@@ -93,8 +93,8 @@ class LoadRun {
     this.#mapper = new RowMapper(mapping);
     // An export has only data rows, even if one looks like a header or footer.
     const isAllData = mapping.origin === "export" || args.values["all-rows"] === true;
-    const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
-    this.#hints = { ...parseFileHints(args, mapping), columns: this.#mapper.columns, onDiagnostic: onNote };
+    const onDiagnostic = isAllData ? undefined : this.#diagnostics.add.bind(this.#diagnostics);
+    this.#hints = { ...parseFileHints(args, mapping), columns: this.#mapper.columns, onDiagnostic };
     this.#escapeDetector = new EscapeDetector(mapping);
     this.#validator = new RowValidator(this.#mapper, this.#escapeDetector, { args, limits });
     this.#restoresTtl = this.#mapper.isPlain && args.values["no-ttl"] !== true &&
@@ -215,7 +215,7 @@ class LoadRun {
       return visit(this.#mapper.toEntry(row, decoding ?? "text"), row);
     });
     this.#validator.report();
-    this.#notes.report();
+    this.#diagnostics.report();
   }
 
   #assertTtl(isSupported: boolean): void {

@@ -71,7 +71,7 @@ function formatMs(ms: number): string {
   return ms.toFixed(1);
 }
 
-/** Right-aligns the two time columns, which `table()` would left-align as strings. */
+/** Right-aligns the two time columns, which `formatTable()` would left-align as strings. */
 function alignRight(rows: readonly (readonly string[])[]): string[][] {
   const widths = [2, 3].map((at) =>
     Math.max(...rows.map((row) => row[at]?.length ?? 0), HEADERS[at]?.length ?? 0)

@@ -290,7 +290,7 @@ const KEEP_SCHEMA = schema.object<GcRetention>({
   keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required(),
 });
 const GC_OPTIONS_SCHEMA = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
-  // Matches TiDB (`gcSafePointCacheInterval` in client-go).
+  // Matches TiDB (`GcStateCacheInterval` in client-go).
   waitMs: schema.number(0, 2 ** 31 - 1).default(100_000),
   concurrency: schema.integer(1, 2 ** 16),
   onProgress: schema.callback(),

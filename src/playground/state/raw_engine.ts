@@ -106,7 +106,7 @@ export class RawEngine {
     options: {
       readonly expected: Uint8Array | undefined;
       readonly ttlSeconds: bigint;
-      readonly deletes: boolean;
+      readonly isDelete: boolean;
     },
   ): EngineSwapResult {
     const previous = this.get(family, pair.key);
@@ -114,7 +114,7 @@ export class RawEngine {
       ? previous === options.expected
       : equalBytes(previous, options.expected);
     if (!isMatch) return { previous, hasSwapped: false };
-    if (options.deletes) this.delete(family, pair.key);
+    if (options.isDelete) this.delete(family, pair.key);
     else this.put(family, pair, options.ttlSeconds);
     return { previous, hasSwapped: true };
   }

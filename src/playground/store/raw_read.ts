@@ -35,10 +35,10 @@ export const RAW_READS: readonly StoreCommand[] = [
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_get", "raw", context?.apiVersion ?? 0, [key]);
     const region = checkRegionForRead(scope, context);
-    const family = rules.columnFamily(cf);
+    const columnFamily = rules.columnFamily(cf);
     const encoded = rules.encodeRawKey(key);
     checkRawReadInRegion(rules, region, encoded);
-    const value = raw.get(family, encoded);
+    const value = raw.get(columnFamily, encoded);
     return create(RawGetResponseSchema, value === undefined ? { notFound: true } : { value });
   }),
 
@@ -46,7 +46,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_batch_get", "raw", context?.apiVersion ?? 0, keys);
     const region = checkRegionForRead(scope, context);
-    const family = rules.columnFamily(cf);
+    const columnFamily = rules.columnFamily(cf);
     const pairs: RawPairInit[] = [];
     for (const key of keys) {
       const encoded = rules.encodeRawKey(key);
@@ -57,7 +57,7 @@ export const RAW_READS: readonly StoreCommand[] = [
         pairs.push({ error: { abort: abortOf(error) } });
         continue;
       }
-      const value = raw.get(family, encoded);
+      const value = raw.get(columnFamily, encoded);
       if (value !== undefined) pairs.push({ key, value });
     }
     return create(RawBatchGetResponseSchema, { pairs });
@@ -69,7 +69,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     const range: RequestRange = { start: startKey, end: endKey.length === 0 ? undefined : endKey };
     rules.checkRanges("raw_scan", "raw", context?.apiVersion ?? 0, [range]);
     const region = checkRegionForRead(scope, context);
-    const scan = { family: rules.columnFamily(cf), limit, keysOnly: keyOnly, isReverse: reverse };
+    const scan = { columnFamily: rules.columnFamily(cf), limit, keysOnly: keyOnly, isReverse: reverse };
     return create(RawScanResponseSchema, { kvs: scanRange(scope, region, range, scan) });
   }),
 
@@ -78,7 +78,12 @@ export const RAW_READS: readonly StoreCommand[] = [
     const { rules } = scope.cluster;
     rules.checkRanges("raw_batch_scan", "raw", context?.apiVersion ?? 0, ranges.map(rangeOf));
     const region = checkRegionForRead(scope, context);
-    const scan = { family: rules.columnFamily(cf), limit: eachLimit, keysOnly: keyOnly, isReverse: reverse };
+    const scan = {
+      columnFamily: rules.columnFamily(cf),
+      limit: eachLimit,
+      keysOnly: keyOnly,
+      isReverse: reverse,
+    };
     checkBatchRanges(ranges, reverse);
     const kvs = ranges.flatMap((range, index) => {
       // A missing end key defaults to the start of the next range.
@@ -92,11 +97,11 @@ export const RAW_READS: readonly StoreCommand[] = [
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_get_key_ttl", "raw", context?.apiVersion ?? 0, [key]);
     const region = checkRegionForRead(scope, context);
-    const family = rules.columnFamily(cf);
+    const columnFamily = rules.columnFamily(cf);
     if (!rules.hasTtl) throw new Panic("get ttl on non-ttl store");
     const encoded = rules.encodeRawKey(key);
     checkRawReadInRegion(rules, region, encoded);
-    const ttl = raw.ttl(family, encoded);
+    const ttl = raw.ttl(columnFamily, encoded);
     return create(RawGetKeyTTLResponseSchema, ttl === undefined ? { notFound: true } : { ttl });
   }),
 
@@ -141,7 +146,7 @@ interface RawPairInit {
 }
 
 interface RawScanOptions {
-  readonly family: "default" | "lock" | "write";
+  readonly columnFamily: "default" | "lock" | "write";
   readonly limit: number;
   readonly keysOnly: boolean;
   readonly isReverse: boolean;
@@ -174,7 +179,7 @@ function scanRange(scope: StoreScope, region: Region, range: RequestRange, scan:
     scan.isReverse ? { start: endBound, end: start } : { start, end: endBound },
   );
   if (clampedRange.end.length > 0 && compareBytes(clampedRange.start, clampedRange.end) >= 0) return [];
-  const pairs = raw.scan(scan.family, { range: clampedRange, ...scan });
+  const pairs = raw.scan(scan.columnFamily, { range: clampedRange, ...scan });
   return pairs.map(({ key, value }) => ({ key: rules.decodeRawKey(key), value }));
 }
 

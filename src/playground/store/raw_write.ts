@@ -123,14 +123,14 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     checkRawReadInRegion(rules, region, encoded);
     checkEntrySize(cluster, region, entryBytes(cluster, [{ key: encoded, value }]));
     // TiKV 8.5 ignores the `delete` flag and writes the value.
-    const deletes = request.delete && cluster.version !== "8.5";
+    const isDelete = request.delete && cluster.version !== "8.5";
     const { previous, hasSwapped } = cluster.raw.compareAndSwap(family, { key: encoded, value }, {
       expected: request.previousNotExist ? undefined : request.previousValue,
       ttlSeconds: ttl,
-      deletes,
+      isDelete,
     });
     if (hasSwapped) {
-      notifyObservers(cluster, region, [{ key: encoded, value: deletes ? undefined : value, ttl }]);
+      notifyObservers(cluster, region, [{ key: encoded, value: isDelete ? undefined : value, ttl }]);
     }
     return create(
       RawCASResponseSchema,

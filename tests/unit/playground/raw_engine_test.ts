@@ -87,7 +87,7 @@ test("scan() supports both directions, a limit and keysOnly", () => {
 test("[RAW-016] compareAndSwap() writes only if the value matches, and returns the previous value", () => {
   const engine = populatedEngine();
   const pair = { key: bytes("n"), value: bytes("1") };
-  const options = { ttlSeconds: 0n, deletes: false };
+  const options = { ttlSeconds: 0n, isDelete: false };
   assert.deepEqual(engine.compareAndSwap("default", pair, { ...options, expected: bytes("") }), {
     previous: undefined,
     hasSwapped: false,
@@ -98,7 +98,7 @@ test("[RAW-016] compareAndSwap() writes only if the value matches, and returns t
   assert.equal(text(second.previous ?? bytes("")), "1");
   const deleteResult = engine.compareAndSwap("default", pair, {
     ...options,
-    deletes: true,
+    isDelete: true,
     expected: bytes("1"),
   });
   assert.equal(deleteResult.hasSwapped, true);
