@@ -9,7 +9,7 @@ import { EXIT_FAILED } from "./client/connect.ts";
 import { escapeUnprintable } from "./formats/encoding.ts";
 import { InputError } from "./formats/input.ts";
 import { InterruptedError } from "./terminal/interrupt.ts";
-import { OutputClosedError, type Print, printToConsole } from "./terminal/output.ts";
+import { OutputClosedError, plural, type Print, printToConsole } from "./terminal/output.ts";
 
 const EXIT_UNDETERMINED = 4;
 /** The exit code for SIGPIPE (128 + 13). */
@@ -41,7 +41,9 @@ export async function main(args: readonly string[], print: Print = printToConsol
     if (error instanceof InterruptedError) return error.exitCode;
     if (!TikvError.is(error)) return EXIT_FAILED;
     for (const { reason, count, waitedMs } of error.context.waits ?? []) {
-      console.error(`  backed off ${count} times for ${reason}, ${Math.round(waitedMs)} ms in total`);
+      console.error(
+        `  backed off ${plural(count, "time")} for ${reason}, ${Math.round(waitedMs)} ms in total`,
+      );
       if (reason === "tikvDiskFull") {
         console.error("  a store's disk is full or almost full: see tikv doctor");
       }

@@ -26,6 +26,7 @@ import { withRetry } from "./retrying.ts";
 import { checkSnapshot, SnapshotWriter } from "./snapshot_writer.ts";
 import { SourceMonitor } from "./source_monitor.ts";
 import { allFilesOfChain, findChain, latestTs } from "./windows.ts";
+import { plural } from "../terminal/output.ts";
 
 export interface RunSettings {
   readonly isOnce: boolean;
@@ -232,7 +233,7 @@ export class BackupRun {
       // The background task reports its own progress.
       if (this.#task !== undefined) continue;
       this.#status.show(() =>
-        `logged: ${this.#changeCount} changes, up to ${formatTime(backup.manifest.checkpointTs)}`
+        `logged: ${plural(this.#changeCount, "change")}, up to ${formatTime(backup.manifest.checkpointTs)}`
       );
     }
   }

@@ -24,6 +24,7 @@ import { FORMAT_1_MANIFEST_FILE, MANIFEST_FILE, parseFileName, TAIL_FILE } from 
 import { BackupFileError } from "./segment.ts";
 import { scanSegment, type SegmentScan } from "./segment_scan.ts";
 import type { Corruption, CorruptionsByFile } from "./windows.ts";
+import { plural } from "../terminal/output.ts";
 
 /** A backup, with the corruptions and warnings found while listing its directory. */
 export interface Catalog extends Backup {
@@ -224,7 +225,7 @@ class ManifestReconciler {
     }
     if (missingNames.length > 0) {
       this.warnings.push(
-        `${missingNames.length} listed files are missing, such as ${
+        `${plural(missingNames.length, "listed file is", "listed files are")} missing, such as ${
           missingNames.at(-1)
         }: ${INCOMPLETE_COPY_HINT}`,
       );

@@ -21,6 +21,7 @@ import {
   type RestoreChain,
   withoutCorruptFiles,
 } from "./windows.ts";
+import { plural } from "../terminal/output.ts";
 
 export interface FileReadOptions {
   /** Stop reading a log at this timestamp, ignoring any corruption after it. */
@@ -179,7 +180,7 @@ async function* readFormat1(
 }
 
 function sizeMismatchError(path: string, size: number, { bytes }: BackupFile): BackupFileError {
-  return new BackupFileError(path, `is damaged: it has ${size} bytes, expected ${bytes}`);
+  return new BackupFileError(path, `is damaged: it has ${plural(size, "byte")}, expected ${bytes}`);
 }
 
 /** Finds a verified chain for `ts`, falling back to older snapshots. Also returns the corruptions found. */

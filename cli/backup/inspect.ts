@@ -7,7 +7,7 @@ import { type CommandLine, formatRange } from "../args/options.ts";
 import { escapeUnprintable } from "../formats/encoding.ts";
 import { formatScope } from "../formats/export_manifest.ts";
 import { warn } from "../terminal/log.ts";
-import { formatJson, formatTable, type Print } from "../terminal/output.ts";
+import { formatJson, formatTable, plural, type Print } from "../terminal/output.ts";
 import { formatMegabytes } from "../terminal/progress.ts";
 import { type Catalog, getDirectoryOperand, readBackup } from "./catalog.ts";
 import { checkFileSizes, verifyFiles } from "./files.ts";
@@ -165,7 +165,9 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
     }
     const intactFiles = files.filter(({ name }) => !readErrors.has(name) && !corruptionsByFile.has(name));
     await print(
-      `${intactFiles.length} of ${files.length} files verified, ${formatMegabytes(totalBytesOf(files))}`,
+      `${intactFiles.length} of ${plural(files.length, "file")} verified, ${
+        formatMegabytes(totalBytesOf(files))
+      }`,
     );
     if (unverified.length > 0) await print(formatUnverified(unverified));
     await print(windows.length === 0 ? NOTHING_RESTORABLE_MESSAGE : `restorable: ${formatWindows(windows)}`);

@@ -31,7 +31,7 @@ import { escapeUnprintable, formatBytes, parseBytes } from "../formats/encoding.
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
-import { formatJson } from "../terminal/output.ts";
+import { formatJson, plural } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
 import { compareEntries, formatDifferences, joinEntries, type SortedPages } from "../transfer/compare.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
@@ -82,12 +82,13 @@ export async function restore(args: CommandLine): Promise<ClientCommand> {
         if (!isConfirmed) console.error(`(no later snapshot has confirmed this time: ${UNVERIFIED_WARNING})`);
         if (isDryRun) {
           const counts = await run.preview();
-          const text = `dry run: ${summary.entries} entries at ${time}: ${counts.added} would be added, ` +
+          const text =
+            `dry run: ${plural(summary.entries, "entry")} at ${time}: ${counts.added} would be added, ` +
             `${counts.changed} changed and ${counts.deleted} deleted`;
           await print(args.isJson ? formatJson({ ...summary, ...counts, isConfirmed }) : text);
         } else {
           const writes = await run.write();
-          const text = `${summary.entries} entries restored to ${time}, and compared`;
+          const text = `${plural(summary.entries, "entry")} restored to ${time}, and compared`;
           await print(
             args.isJson
               ? formatJson({
@@ -233,9 +234,9 @@ class RestoreRun {
         yield page.map(({ key, value }): Entry => ({ key: rewriteKey(key), value }));
         count += page.length;
         status.show(
-          `${progressLabel}: ${count}${
-            this.#entryCount === undefined ? "" : ` of ${this.#entryCount}`
-          } entries`,
+          this.#entryCount === undefined
+            ? `${progressLabel}: ${plural(count, "entry")}`
+            : `${progressLabel}: ${count} of ${plural(this.#entryCount, "entry")}`,
         );
       }
     } finally {
@@ -286,7 +287,9 @@ class RestoreRun {
     if (args.values.resume === true) await this.#assertTargetIsSubset();
     const resume = `resume with --until ${toTs} ${args.values.replace === true ? "--replace" : "--resume"}`;
     console.error(
-      `(restoring ${this.#entryCount} entries of ${formatTime(toTs)}; if interrupted, ${resume})`,
+      `(restoring ${plural(this.#entryCount ?? 0, "entry")} of ${
+        formatTime(toTs)
+      }; if interrupted, ${resume})`,
     );
     let writes = 0;
     try {

@@ -14,6 +14,7 @@ import { readEntries } from "./files.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
 import { commitTsOf, logValueOf } from "./payloads.ts";
 import type { RestoreChain } from "./windows.ts";
+import { plural } from "../terminal/output.ts";
 
 export interface RestoredStateOptions {
   readonly chain: RestoreChain;
@@ -51,7 +52,7 @@ export class RestoredState {
         await this.#changes.add(changes);
         this.#hasChanges ||= changes.length > 0;
         count += page.length;
-        status.show(`sorted: ${count} of ${total} changes`);
+        status.show(`sorted: ${count} of ${plural(total, "change")}`);
       }
     } finally {
       status.end();

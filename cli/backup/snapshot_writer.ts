@@ -21,6 +21,7 @@ import { RestoredState } from "./restored_state.ts";
 import { withRetry } from "./retrying.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
+import { plural } from "../terminal/output.ts";
 
 export interface SnapshotWriterOptions {
   readonly client: Client;
@@ -115,7 +116,7 @@ export class SnapshotWriter {
         for (const block of splitIntoChunks(page, BLOCK_BYTES)) await this.#append(block);
         status.show(() => {
           const { entries = 0, writer } = this.#part ?? {};
-          return `snapshot: ${this.#entries + entries} entries, ${
+          return `snapshot: ${plural(this.#entries + entries, "entry")}, ${
             formatMegabytes(totalBytesOf(this.parts) + (writer?.bytes ?? 0))
           }`;
         });

@@ -7,7 +7,7 @@ import type { Pd, PdHotRegion, PdRegion } from "../../src/pd/mod.ts";
 import { logicalOf, physicalMsOf } from "../../src/types.ts";
 import { type CommandLine, getNumberOption, parseRange } from "../args/options.ts";
 import { formatBytes } from "../formats/encoding.ts";
-import { formatJson, formatTable, type Print } from "../terminal/output.ts";
+import { formatJson, formatTable, plural, type Print } from "../terminal/output.ts";
 
 const REGION_LIMIT = 100;
 
@@ -40,7 +40,7 @@ export async function regions(pd: Pd, args: CommandLine, print: Print): Promise<
     region.peers.map((peer) => `${peer.storeId}${peer.role === "voter" ? "" : `(${peer.role})`}`).join(" "),
   ]);
   await print(formatTable(["region", "start", "end", "epoch", "leader", "stores"], rows));
-  if (results.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
+  if (results.length >= limit) console.error(`(stopped at ${plural(limit, "region")}: see --limit)`);
 }
 
 export async function stores(pd: Pd, args: CommandLine, print: Print): Promise<void> {

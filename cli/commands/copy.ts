@@ -26,7 +26,7 @@ import { formatBytes } from "../formats/encoding.ts";
 import { addToChecksum } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { formatJson, type Print } from "../terminal/output.ts";
+import { formatJson, plural, type Print } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
 import { compareEntries, formatDifferences, type SortedPages } from "../transfer/compare.ts";
 import { readIfExists, replaceFile, spillDirectory } from "../transfer/files.ts";
@@ -232,7 +232,7 @@ class CopyJob {
         const lastEntry = chunk.at(-1);
         if (lastEntry !== undefined) this.#state = { ...state, next: keyAfter(lastEntry.key) };
         await this.#save(false);
-        this.#status.show(`copied: ${entries} entries`);
+        this.#status.show(`copied: ${plural(entries, "entry")}`);
       }
     }
     this.#state = { ...state, next: undefined };
@@ -269,7 +269,7 @@ class CopyJob {
       pendingWrites = new KeyMap();
       bytes = 0;
       await this.#save(false);
-      this.#status.show(`follows: ${count} transactions, up to ${formatTime(event.ts)}`);
+      this.#status.show(`follows: ${plural(count, "transaction")}, up to ${formatTime(event.ts)}`);
       if (isCompared || event.kind !== "resolved" || event.ts < catchUpTs) continue;
       isCompared = true;
       const isEqual = await this.#compare(event.ts, signal);
@@ -295,7 +295,9 @@ class CopyJob {
       await print(formatJson({ isEqual, timestamp: ts, source: sourceTotals, target: targetTotals }));
     } else if (isEqual) {
       await print(
-        `equal at ${formatTime(ts)}: ${targetTotals.entries} entries, checksum ${targetTotals.checksum}`,
+        `equal at ${formatTime(ts)}: ${
+          plural(targetTotals.entries, "entry")
+        }, checksum ${targetTotals.checksum}`,
       );
     } else {
       await print(

@@ -18,7 +18,7 @@ import {
   type TextEncoding,
   tryDecodeUtf8,
 } from "../formats/encoding.ts";
-import { formatJson, formatTable, type Print } from "../terminal/output.ts";
+import { formatJson, formatTable, plural, type Print } from "../terminal/output.ts";
 
 /** 0 for success; 1 if a key is not found or a comparison fails. */
 export type ExitCode = 0 | 1;
@@ -157,7 +157,9 @@ export async function scan(client: Client, args: CommandLine, print: Print): Pro
     await print(formatTable(["key", "value"], formatted));
   }
   if (rows.length === 0) await printDataModeHint(args, range);
-  if (rows.length === limit && !args.isJson) console.error(`(stopped at ${limit} rows: see --limit)`);
+  if (rows.length === limit && !args.isJson) {
+    console.error(`(stopped at ${plural(limit, "row")}: see --limit)`);
+  }
   return 0;
 }
 

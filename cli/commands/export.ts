@@ -33,7 +33,7 @@ import {
 } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { formatJson, type Print } from "../terminal/output.ts";
+import { formatJson, plural, type Print } from "../terminal/output.ts";
 import { formatMegabytes, StatusLine } from "../terminal/progress.ts";
 import { writeAt } from "../transfer/files.ts";
 
@@ -98,7 +98,9 @@ async function resume(client: Client, job: ExportJob, print: Print): Promise<0> 
   const size = await readFileSize(path) ?? 0;
   if (size < manifest.fileBytes) {
     throw new InputError(
-      `Cannot resume "${path}": it has ${size} bytes, expected ${manifest.fileBytes}: pass --replace to start over`,
+      `Cannot resume "${path}": it has ${
+        plural(size, "byte")
+      }, expected ${manifest.fileBytes}: pass --replace to start over`,
     );
   }
   if (manifest.resumeKey !== undefined) return await run(client, job, { print, previousManifest: manifest });
@@ -170,7 +172,7 @@ async function suspend(gcBarrier: GcBarrierHandle, file: ExportFile, path: strin
     return "nothing is exported";
   }
   const { entries } = file.checkpoint;
-  const resumeHint = `${entries} entries are in "${path}"`;
+  const resumeHint = `${plural(entries, "entry is", "entries are")} in "${path}"`;
   try {
     await gcBarrier.detach();
     return `${resumeHint}; rerun with --resume within the next hour`;
@@ -190,7 +192,7 @@ export async function writeExport(client: Client, file: ExportFile, signal: Abor
     for await (const page of snapshot.scan(remainingRange, { signal }).pages()) {
       await file.add(page);
       status.show(() =>
-        `exported: ${file.manifest.entries} entries, ${formatMegabytes(file.manifest.fileBytes)}`
+        `exported: ${plural(file.manifest.entries, "entry")}, ${formatMegabytes(file.manifest.fileBytes)}`
       );
       signal.throwIfAborted();
     }
@@ -205,7 +207,7 @@ async function printSummary({ args, path, manifest }: ExportJob, print: Print): 
   await print(
     args.isJson
       ? formatJson({ entries, checksum, timestamp: ts, fileBytes })
-      : `${entries} entries of ${formatTime(ts)} exported to "${path}", checksum ${checksum}`,
+      : `${plural(entries, "entry")} of ${formatTime(ts)} exported to "${path}", checksum ${checksum}`,
   );
 }
 

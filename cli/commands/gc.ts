@@ -21,7 +21,7 @@ import type { OptionName } from "../commands.ts";
 import { escapeUnprintable, formatInline } from "../formats/encoding.ts";
 import { withInterrupt, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
-import { formatJson, formatTable, type Print } from "../terminal/output.ts";
+import { formatJson, formatTable, plural, type Print } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
 
 /** Shows the safe points and barriers; with `--keep` or `--ts`, runs GC. */
@@ -115,14 +115,16 @@ async function runGc(
 function formatResult({ safePoint, locks, regions, blocker }: GcResult): string[] {
   return [
     `collected up to ${safePoint} (${formatTime(safePoint)})`,
-    `${regions} regions searched, ${locks} locks of older transactions ended`,
+    `${plural(regions, "region")} searched, ${
+      plural(locks, "lock of an older transaction", "locks of older transactions")
+    } ended`,
     ...blocker === undefined ? [] : [`it could not go further: ${escapeUnprintable(blocker)}`],
   ];
 }
 
 function formatProgress({ step, regions, locks }: GcProgress): string {
   if (step === "wait") return "waiting for clients to learn the safe point";
-  return `resolving locks: ${regions} regions, ${locks} locks`;
+  return `resolving locks: ${plural(regions, "region")}, ${plural(locks, "lock")}`;
 }
 
 async function printGcState(client: Client, args: CommandLine, print: Print): Promise<void> {

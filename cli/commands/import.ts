@@ -19,7 +19,7 @@ import {
 } from "../formats/export_manifest.ts";
 import { InputError, type InputSource, openSource } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { formatJson } from "../terminal/output.ts";
+import { formatJson, plural } from "../terminal/output.ts";
 import { Progress } from "../terminal/progress.ts";
 import { compareEntries, formatDifferences } from "../transfer/compare.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
@@ -47,9 +47,8 @@ export async function importCommand(args: CommandLine): Promise<ClientCommand> {
     return reject("the export is incomplete: finish it with tikv txn export --resume");
   }
   if (source.sizeBytes !== manifest.fileBytes) {
-    return reject(
-      `it has ${source.sizeBytes} bytes, expected ${manifest.fileBytes}: the file is truncated or modified`,
-    );
+    const size = source.sizeBytes === undefined ? "an unknown size" : plural(source.sizeBytes, "byte");
+    return reject(`it has ${size}, expected ${manifest.fileBytes}: the file is truncated or modified`);
   }
   const file: ImportFile = { args, path, source: withSha256Check(source, manifest), manifest };
   let range: RangeInput | undefined;
@@ -63,8 +62,13 @@ export async function importCommand(args: CommandLine): Promise<ClientCommand> {
   }
   return async (client, print) => {
     if (range !== undefined) await writeEntries(client, file, range);
-    if (args.isJson) await print(formatJson({ entries: manifest.entries, checksum: manifest.checksum }));
-    else await print(`${manifest.entries} entries imported, and compared: checksum ${manifest.checksum}`);
+    if (args.isJson) {
+      await print(formatJson({ entries: manifest.entries, checksum: manifest.checksum }));
+    } else {
+      await print(
+        `${plural(manifest.entries, "entry")} imported, and compared: checksum ${manifest.checksum}`,
+      );
+    }
     return 0;
   };
 }
@@ -124,7 +128,9 @@ async function validateFile({ args, source, manifest }: ImportFile): Promise<Ran
   }
   if (entries !== manifest.entries || checksum !== manifest.checksum) {
     throw new InputError(
-      `it has ${entries} entries with the checksum ${checksum}, expected ${manifest.entries} with ${manifest.checksum}: ` +
+      `it has ${
+        plural(entries, "entry")
+      } with the checksum ${checksum}, expected ${manifest.entries} with ${manifest.checksum}: ` +
         "it was changed since the export",
     );
   }
@@ -149,7 +155,9 @@ async function writeEntries(client: Client, file: ImportFile, range: RangeInput)
       }
     });
   } catch (error) {
-    const progressMessage = `${writtenCount} of ${manifest.entries} entries are written`;
+    const progressMessage = `${writtenCount} of ${
+      plural(manifest.entries, "entry is", "entries are")
+    } written`;
     // `--skip-rows 0` requires an empty range, but this run may have written some entries, so suggest
     // `--replace`.
     const resumeHint = `resume with ${writtenCount === 0 ? "--replace" : `--skip-rows ${writtenCount}`}`;
@@ -192,14 +200,24 @@ async function verifyImport(
     .catch(
       (error) => {
         console.error(
-          `tikv: ${manifest.entries} entries are written, but could not be compared with the file`,
+          `tikv: ${
+            plural(manifest.entries, "entry is", "entries are")
+          } written, but could not be compared with the file`,
         );
         throw error;
       },
     );
   const extraEntries = differences.get("extra");
   if (extraEntries !== undefined && args.values.replace === true) {
-    console.error(`(${extraEntries.count} entries in the range are not in the file and were kept)`);
+    console.error(
+      `(${
+        plural(
+          extraEntries.count,
+          "entry in the range is not in the file and was",
+          "entries in the range are not in the file and were",
+        )
+      } kept)`,
+    );
     differences.delete("extra");
   }
   if (differences.size === 0) return;

@@ -13,6 +13,7 @@ import { UsageError } from "../args/arguments.ts";
 import type { CommandLine } from "../args/options.ts";
 import type { ClientCommand } from "../client/connect.ts";
 import { InputError } from "../formats/input.ts";
+import { plural } from "../terminal/output.ts";
 
 export function importKv(args: CommandLine): ClientCommand {
   const [source = ""] = args.operands;
@@ -53,7 +54,7 @@ export function importKv(args: CommandLine): ClientCommand {
       bytes += size;
     }
     await write();
-    await print(`${entries} entries`);
+    await print(plural(entries, "entry"));
     return 0;
   };
 }

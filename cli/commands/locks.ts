@@ -8,7 +8,7 @@ import { formatDuration, formatTime } from "../args/duration.ts";
 import { type CommandLine, getNumberOption, parseRange } from "../args/options.ts";
 import type { ClientCommand } from "../client/connect.ts";
 import { formatBytes, formatInline, parseBytes } from "../formats/encoding.ts";
-import { formatJson, formatTable, type Print } from "../terminal/output.ts";
+import { formatJson, formatTable, plural, type Print } from "../terminal/output.ts";
 
 const LOCK_LIMIT = 100;
 /** The number of locks per `resolve()` call. */
@@ -52,7 +52,7 @@ async function list(client: Client, args: CommandLine, print: Print): Promise<0>
   const rows: string[][] = [];
   for await (const lock of scanLocks(client, parseRange(args) ?? {})) {
     if (rows.length >= limit) {
-      console.error(`(stopped at ${limit} locks: see --limit)`);
+      console.error(`(stopped at ${plural(limit, "lock")}: see --limit)`);
       break;
     }
     const kind = LOCK_KINDS.get(lock.lockType)?.name ?? `type ${lock.lockType}`;
@@ -188,12 +188,10 @@ async function resolve(client: Client, args: CommandLine, print: Print): Promise
   let remainingCount = 0;
   if (lockCount > 0) { for await (const _ of scanLocks(client, range, maxTs)) remainingCount++; }
   const resolved = Math.max(0, lockCount - remainingCount);
+  const remaining = plural(remainingCount, "left: its transaction is", "left: their transactions are");
+  const suffix = remainingCount === 0 ? "" : `, ${remaining} still running`;
   if (args.isJson) await print(formatJson({ resolved, left: remainingCount }));
-  else {await print(
-      `${resolved} locks resolved${
-        remainingCount === 0 ? "" : `, ${remainingCount} left: their transactions are still running`
-      }`,
-    );}
+  else await print(`${plural(resolved, "lock")} resolved${suffix}`);
   return remainingCount === 0 ? 0 : 1;
 }
 

@@ -22,7 +22,7 @@ import {
 import type { OptionName } from "../commands.ts";
 import { waitForStopSignal } from "../terminal/interrupt.ts";
 import { createWarningLog } from "../terminal/log.ts";
-import type { Print } from "../terminal/output.ts";
+import { plural, type Print } from "../terminal/output.ts";
 
 /** Relays until SIGINT or SIGTERM. */
 export async function relay(args: CommandLine, print: Print): Promise<number> {
@@ -71,7 +71,7 @@ export async function relay(args: CommandLine, print: Print): Promise<number> {
     try {
       const stopSignalPromise = waitForStopSignal();
       await print(`Relaying to cluster ${pd.clusterId} on ws://${server.address}\nCtrl-C stops it.`);
-      console.error(`${await stopSignalPromise}: draining ${server.connections} connections`);
+      console.error(`${await stopSignalPromise}: draining ${plural(server.connections, "connection")}`);
     } finally {
       await server.close(drainMs);
     }

@@ -8,7 +8,7 @@ import { type CommandLine, getNumberOption, parseRange } from "../args/options.t
 import type { ClientCommand } from "../client/connect.ts";
 import { checkDataMode } from "../client/data_mode.ts";
 import { formatBytes, parseBytes } from "../formats/encoding.ts";
-import { formatJson, type Print } from "../terminal/output.ts";
+import { formatJson, plural, type Print } from "../terminal/output.ts";
 
 /** The number of regions per ScatterRegion request. */
 const SCATTER_BATCH_SIZE = 256;
@@ -57,7 +57,9 @@ async function splitAt(client: Client, args: CommandLine, print: Print): Promise
   if (pendingKeys.length > 0) {
     const formattedKeys = pendingKeys.slice(0, 3).map((key) => formatBytes(key, args.keyEncoding)).join(", ");
     throw new Error(
-      `PD has not split regions at ${pendingKeys.length} of ${keys.length} keys, such as ${formattedKeys}: retry later`,
+      `PD has not split regions at ${pendingKeys.length} of ${
+        plural(keys.length, "key")
+      }, such as ${formattedKeys}: retry later`,
     );
   }
   await printBoundaries(args, keys, print);
@@ -71,7 +73,7 @@ async function printBoundaries(
 ): Promise<void> {
   const formattedKeys = boundaries.map((key) => formatBytes(key, args.keyEncoding));
   if (args.isJson) await print(formatJson({ borders: formattedKeys }));
-  else await print([`regions begin at ${formattedKeys.length} keys:`, ...formattedKeys].join("\n"));
+  else await print([`regions begin at ${plural(formattedKeys.length, "key")}:`, ...formattedKeys].join("\n"));
 }
 
 export function scatter(args: CommandLine): ClientCommand {
@@ -84,10 +86,12 @@ export function scatter(args: CommandLine): ClientCommand {
       }))
       : await scatterRaw(client, range);
     if (args.isJson) await print(formatJson({ regions, failed }));
-    else await print(`${regions - failed} regions are spread over the stores`);
+    else await print(`${plural(regions - failed, "region is", "regions are")} spread over the stores`);
     if (failed === 0) return 0;
     console.error(
-      `(PD could not move ${failed} regions: does each have all of its replicas? See tikv regions)`,
+      `(PD could not move ${
+        plural(failed, "region: does it", "regions: does each")
+      } have all of its replicas? See tikv regions)`,
     );
     return 1;
   };

@@ -12,6 +12,7 @@ import {
   positionIn,
   type RecordParser,
 } from "./records.ts";
+import { plural } from "../terminal/output.ts";
 
 /** The delimiter and quoting rules of a CSV file. */
 export interface CsvDialect {
@@ -130,7 +131,7 @@ function errorAfterQuote(text: string, pos: number, cell: string): ParseError {
   const lines = positionIn(cell, cell.length).line - 1;
   const multilineHint = lines === 0
     ? ""
-    : ` of a string that began ${lines} lines above, and may lack its end there`;
+    : ` of a string that began ${plural(lines, "line")} above, and may lack its end there`;
   const message = `found "${text.charAt(pos)}" after the closing quote${multilineHint}`;
   return new ParseError(
     pos,

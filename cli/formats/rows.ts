@@ -8,6 +8,7 @@ import { createJsonParser, describeTokenAt, type JsonObject, sourceOfMember } fr
 import { type LineDiagnostic, NonDataFilter } from "./non_data.ts";
 import { locateAtEnd, parseRecords, positionIn } from "./records.ts";
 import { detectLayout, findColumnIndex, type TableHints, type TableLayout } from "./table_layout.ts";
+import { plural } from "../terminal/output.ts";
 
 export type FileFormat = "json" | "csv";
 
@@ -257,7 +258,7 @@ class TableColumns {
     const codeFenceHint = cells[0]?.startsWith("```") === true ? ": it is the fence of a code block" : "";
     const hint = cells.length > length ? "; a string with a separator in it needs quotes" : "";
     throw new InputError(
-      `found ${cells.length} cells${codeFenceHint}, expected ${length} as the columns${hint}`,
+      `found ${plural(cells.length, "cell")}${codeFenceHint}, expected ${length} as the columns${hint}`,
       position,
     );
   }

@@ -5,6 +5,7 @@ import { type CsvDialect, type CsvRow, isBlank, parseRowAt } from "./csv.ts";
 import { quoteForMessage } from "./encoding.ts";
 import { InputError } from "./input.ts";
 import { locateError, ParseError, positionIn } from "./records.ts";
+import { plural } from "../terminal/output.ts";
 
 export interface TableHints {
   readonly columns: readonly string[];
@@ -218,7 +219,7 @@ function detectHeaderlessLayout(
   const count = best.rows[0]?.cells.length ?? 0;
   if (!columns.every((name) => /^[1-9]\d*$/.test(name) && Number(name) <= count)) {
     throw new InputError(
-      `found ${count} columns, expected column ${
+      `found ${plural(count, "column")}, expected column ${
         columns.join(" and ")
       }: without a header they are called 1, 2, 3`,
       position,

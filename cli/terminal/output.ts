@@ -28,6 +28,15 @@ export function printToStdout(text: string): Promise<void> {
   });
 }
 
+/** Formats a count with the matching form of a noun or phrase: "1 row", "2 entries". */
+export function plural(
+  count: number | bigint,
+  singular: string,
+  pluralForm: string = `${singular.replace(/ry$/, "rie")}s`,
+): string {
+  return `${count} ${Number(count) === 1 ? singular : pluralForm}`;
+}
+
 export type Cell = string | number | bigint | undefined;
 
 /** Formats a table with aligned columns; numbers are right-aligned. */

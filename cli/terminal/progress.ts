@@ -2,6 +2,7 @@
 
 import process from "node:process";
 import type { InputSource } from "../formats/input.ts";
+import { plural } from "./output.ts";
 
 const REDRAW_INTERVAL_MS = 100;
 /** The interval between progress lines when stderr is not a terminal. */
@@ -60,7 +61,7 @@ export class Progress {
       const percentage = this.#totalBytes === undefined || this.#totalBytes === 0
         ? ""
         : `, ${Math.floor(100 * this.#readBytes / this.#totalBytes)} %`;
-      return `${this.#label}: ${this.#rows} rows${percentage}`;
+      return `${this.#label}: ${plural(this.#rows, "row")}${percentage}`;
     });
   }
 

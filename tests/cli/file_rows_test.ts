@@ -105,7 +105,7 @@ test("the CSV parser reports the line and column of malformed quoting", async ()
   const cases: readonly (readonly [text: string, position: string, pattern: RegExp])[] = [
     ['a,b\n1,"x\n2,3\n', "2:3", /^this quote is never closed/],
     ['a,b\n1,"x"y\n', "2:6", /^found "y" after the closing quote; expected a separator/],
-    ['a,b\n1,"x\n2,"y"\n', "3:4", /^found "y" after the closing quote of a string that began 1 lines above/],
+    ['a,b\n1,"x\n2,"y"\n', "3:4", /^found "y" after the closing quote of a string that began 1 line above/],
     ['a,b\r\n1,5" pipe\r\n', "2:4", /^found a quote within a string/],
   ];
   for (const [text, position, pattern] of cases) {

@@ -22,7 +22,7 @@ const CASES: Readonly<Record<string, readonly [script: string, output: RegExp]>>
   ],
   "a row of small objects": [
     `{ echo '{"key":"a","value":"v","pad":['; yes '{},' | head -1500000; echo '0]}'; } | tikv load -`,
-    /1 rows loaded/,
+    /1 row loaded/,
   ],
   "a cell of quotes": [
     `{ printf 'key,value\\na,'; head -c 12000000 /dev/zero | tr '\\0' '"'; } | tikv load - --dry-run --json`,

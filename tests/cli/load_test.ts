@@ -98,7 +98,7 @@ test("load reports how it interpreted ambiguous backslashes, and --values overri
   assert.deepEqual(await fixture.stored(), { re: "\\d+" });
   assert.deepEqual(await fixture.load("rows.jsonl", line, "--values", "utf8", "--format", "json"), {
     code: 0,
-    out: "1 rows loaded",
+    out: "1 row loaded",
     err: "",
   });
   assert.deepEqual(await fixture.stored(), { re: "\\\\d+" });
@@ -177,7 +177,7 @@ test("the key size limit applies to decoded bytes, not to the escaped key in a d
   const dumpResult = await fixture.tikv("dump");
   await fixture.client.raw.deleteRange({});
   for (const text of [dumpResult.out, JSON.stringify({ key: "\\x00".repeat(key.length), value: "v" })]) {
-    assert.equal((await fixture.load("dump.jsonl", text)).out, "1 rows loaded");
+    assert.equal((await fixture.load("dump.jsonl", text)).out, "1 row loaded");
     assert.deepEqual(await fixture.client.raw.scanKeys({}).toArray(), [key]);
     await fixture.client.raw.deleteRange({});
   }
@@ -203,7 +203,7 @@ test("load supports named columns, key templates and whole rows as values", asyn
   for (const [name, content, args, expected] of cases) {
     assert.deepEqual(
       await fixture.load(name, content, ...args),
-      { code: 0, out: "1 rows loaded", err: "" },
+      { code: 0, out: "1 row loaded", err: "" },
       name,
     );
     assert.deepEqual(await fixture.stored(), expected);

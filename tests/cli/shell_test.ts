@@ -74,7 +74,7 @@ for (const runtime of RUNTIMES) {
         { rows; echo '{"key":"last","value":"v"}'; } | tikv load - --skip-rows 11264
       `,
     );
-    assert.equal(out, "1 rows loaded\n2\n737 rows loaded\n");
+    assert.equal(out, "1 row loaded\n2\n737 rows loaded\n");
     assert.match(
       err,
       /line 12001, column 1: "key" is a number, 5\.5, expected .*; 11264 rows are written, up to line 11264;/,
@@ -103,7 +103,7 @@ for (const runtime of RUNTIMES) {
     assert.match(out, new RegExp(`^3\n10000 entries of .* checksum ${checksum}\n$`), err);
     assert.match(
       err,
-      /^tikv: the export failed: \d+ entries are in "all.csv"; .*--resume.*\ntikv: .*EFBIG|large/,
+      /^tikv: the export failed: \d+ (?:entry is|entries are) in "all.csv"; .*--resume.*\ntikv: .*EFBIG|large/,
     );
   });
 }

@@ -17,7 +17,7 @@ import { LineDiagnostics } from "../../formats/non_data.ts";
 import { type FileFormat, type FileHints, type FileRow, readRows } from "../../formats/rows.ts";
 import type { TableLayout } from "../../formats/table_layout.ts";
 import { EXIT_SIGINT, withInterrupt } from "../../terminal/interrupt.ts";
-import { formatJson, type Print } from "../../terminal/output.ts";
+import { formatJson, plural, type Print } from "../../terminal/output.ts";
 import { Progress } from "../../terminal/progress.ts";
 import { EscapeDetector, RowMapper, type RowMapping } from "./row_mapper.ts";
 import { Preview, RowValidator } from "./validation.ts";
@@ -139,7 +139,7 @@ class LoadRun {
     await print(
       this.#args.isJson
         ? formatJson({ rows: rowCount })
-        : `${preview}\n${rowCount} rows can be loaded; nothing is written`,
+        : `${preview}\n${plural(rowCount, "row")} can be loaded; nothing is written`,
     );
     return 0;
   }
@@ -178,10 +178,14 @@ class LoadRun {
     }
     await writer.flush();
     if (writer.expiredCount > 0) {
-      console.error(`(${writer.expiredCount} rows skipped: their TTL has expired)`);
+      console.error(
+        `(${plural(writer.expiredCount, "row skipped: its", "rows skipped: their")} TTL has expired)`,
+      );
     }
     await print(
-      args.isJson ? formatJson({ loaded: writer.writtenCount }) : `${writer.writtenCount} rows loaded`,
+      args.isJson
+        ? formatJson({ loaded: writer.writtenCount })
+        : `${plural(writer.writtenCount, "row")} loaded`,
     );
     return 0;
   }
@@ -330,7 +334,9 @@ export class LoadWriter {
       return this.hasStarted ? "some of the first rows may be written" : "nothing is written";
     }
     const rows = this.#skippedRows + this.writtenCount + this.expiredCount;
-    return `${this.writtenCount} rows are written, up to line ${this.#writtenPosition.line}; ` +
+    return `${
+      plural(this.writtenCount, "row is", "rows are")
+    } written, up to line ${this.#writtenPosition.line}; ` +
       `resume with --skip-rows ${rows}`;
   }
 }

@@ -6,7 +6,7 @@ import { sizeLimitError, type SizeLimits } from "../../client/limits.ts";
 import { formatInline } from "../../formats/encoding.ts";
 import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { FileRow } from "../../formats/rows.ts";
-import { formatTable } from "../../terminal/output.ts";
+import { formatTable, plural } from "../../terminal/output.ts";
 import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 
 const MAX_TRACKED_KEYS = 5_000_000;
@@ -81,9 +81,9 @@ export class RowValidator {
     const isFull = this.#fingerprints?.isFull === true;
     if (this.#duplicateCount > 0) {
       console.error(
-        `(${
-          isFull ? "at least " : ""
-        }${this.#duplicateCount} rows overwrite an earlier row with the same key)`,
+        `(${isFull ? "at least " : ""}${
+          plural(this.#duplicateCount, "row overwrites", "rows overwrite")
+        } an earlier row with the same key)`,
       );
     }
     if (isFull && !this.#allowsDuplicates) {

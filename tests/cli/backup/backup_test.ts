@@ -52,7 +52,7 @@ test("restore requires an empty target unless --replace is passed", async () => 
   assertExit(await restore("2999-01-01 00:00:00+01:00"), 2, /outside the backup/);
   assert.deepEqual(await stateOf(client, "a/"), latestState);
 
-  assertExit(await restore(ts, "--prefix", "a/x/", "--to-prefix", "part/"), 0, /^1 entries restored/);
+  assertExit(await restore(ts, "--prefix", "a/x/", "--to-prefix", "part/"), 0, /^1 entry restored/);
   assert.deepEqual(await stateOf(client, "part/"), ["2=32"]);
   await write({ "cut/x": "below the range" });
   assertExit(await restore(ts, "--start", "a/y", "--end", "a0", "--to-prefix", "cut/"), 0);
@@ -188,7 +188,7 @@ test("a backup directory rejects another key range or a second process, and rete
   assertExit(
     await fixture.restore(formatTime(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
     0,
-    /^1 entries/,
+    /^1 entry restored/,
   );
 });
 

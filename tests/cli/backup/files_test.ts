@@ -97,7 +97,7 @@ test("a corrupt log file prevents restores only between its checkpoint and the n
   const { name, toTs } = (await readManifest(directory)).logs[0] ?? assert.fail();
   assertExit(await fixture.backup("--snapshot"), 0);
   await flipBit(join(directory, name), 1);
-  assertExit(await fixture.restore(firstTs, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertExit(await fixture.restore(firstTs, "--to-prefix", "b/"), 0, /^1 entry restored/);
   assertExit(await fixture.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
   assertExit(await fixture.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
   assertExit(await tikv("backup", "verify", directory), 1, /restorable: .*, and /);
@@ -178,7 +178,7 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
           "b/",
           "--replace",
         );
-        assert.match(out, RegExp(`^${index + 1} entries`));
+        assert.match(out, RegExp(`^${index + 1} ${index === 0 ? "entry" : "entries"} `));
       }
     }
   }
@@ -203,7 +203,7 @@ test("backup runs without new changes add no files and never modify sealed files
   const ts = await fixture.client.pd.timestamp();
   assertExit(await fixture.backup(), 0);
   assert.deepEqual(await contents(), before);
-  assertExit(await fixture.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertExit(await fixture.restore(ts, "--to-prefix", "b/"), 0, /^1 entry restored/);
   assert.ok(filesOf(await readManifest(fixture.directory)).every(({ bytes }) => bytes < 2_000));
 });
 

@@ -105,7 +105,8 @@ test("an interrupted export resumes at its snapshot despite later writes and GC"
     rule.remove();
     assert.equal(stoppedResult.code, 3);
     const [, savedCount = ""] =
-      /failed: (\d+) entries are in .* --resume within the next hour/.exec(stoppedResult.err) ?? [];
+      /failed: (\d+) (?:entry is|entries are) in .* --resume within the next hour/.exec(stoppedResult.err) ??
+        [];
     assert.ok(Number(savedCount) > 0 && Number(savedCount) < 3_000, stoppedResult.err);
     assert.match((await source.txn("import", file(name))).err, /is incomplete.*nothing is written/);
     assert.match((await source.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
@@ -251,7 +252,7 @@ test("Ctrl-C stops an export and an import at a resumable position", async () =>
   const exportPromise = source.txn("export", file("a.tikv"));
   assert.match(
     await interrupt(source, "KvScan", exportPromise),
-    /^tikv: stopped: \d+ entries are in .* --resume/,
+    /^tikv: stopped: \d+ (?:entry is|entries are) in .* --resume/,
   );
   scanDelay.remove();
   assert.equal((await source.txn("export", file("a.tikv"), "--resume")).code, 0);

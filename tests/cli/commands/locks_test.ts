@@ -27,7 +27,7 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
   const prefixResult = await run("locks", "--prefix", "seat/");
   assert.match(prefixResult.out, /^seat\/\\x1b\[2J {2}pessimistic /m);
   const first = await run("locks", "--limit", "1");
-  assert.deepEqual([first.out.split("\n").length, first.err], [3, "(stopped at 1 locks: see --limit)"]);
+  assert.deepEqual([first.out.split("\n").length, first.err], [3, "(stopped at 1 lock: see --limit)"]);
 
   const committed = await run("locks", "explain", "z");
   assert.match(committed.out, /^lock +put: a value is about to be written$/m);
@@ -41,7 +41,7 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
   const resolveResult = await run("locks", "resolve");
   assert.deepEqual([resolveResult.code, resolveResult.out], [
     1,
-    "1 locks resolved, 1 left: their transactions are still running",
+    "1 lock resolved, 1 left: its transaction is still running",
   ]);
   assert.equal((await run("locks", "resolve", "--prefix", "z")).out, "0 locks resolved");
   await liveTxn.commit();
