@@ -2,7 +2,11 @@
 // Updates the backup's registration in PD, and derives log gaps from the records there.
 
 import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
-import { type BackupRegistration, BackupRegistry, type Deletion } from "../../src/admin/backup_registry.ts";
+import {
+  type BackupRegistration,
+  BackupRegistry,
+  type DeletionRecord,
+} from "../../src/admin/backup_registry.ts";
 import { warn } from "../terminal/log.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { formatGap, mergeGapRecords } from "./gaps.ts";
@@ -87,7 +91,7 @@ export class SourceMonitor {
     const { barrier: name } = this.#backup.manifest;
     const [current, deletions, nowTs] = await Promise.all([
       this.#registry.get(name, { signal }),
-      this.#registry.deletions(name, { signal }),
+      this.#registry.listDeletions(name, { signal }),
       this.#client.pd.timestamp({ signal }),
     ]);
     this.#registeredGap = current?.gap;
@@ -106,7 +110,7 @@ export class SourceMonitor {
     }
     this.#highWaterTs = seenTs;
     for (const deletion of deletions) {
-      if (deletion.untilTs <= nowTs) await this.#registry.acknowledge(name, deletion, { signal });
+      if (deletion.untilTs <= nowTs) await this.#registry.removeDeletion(name, deletion, { signal });
     }
   }
 
@@ -122,7 +126,7 @@ export class SourceMonitor {
    */
   #findMissedGaps(
     current: BackupRegistration | undefined,
-    { deletions, nowTs }: { readonly deletions: readonly Deletion[]; readonly nowTs: Timestamp },
+    { deletions, nowTs }: { readonly deletions: readonly DeletionRecord[]; readonly nowTs: Timestamp },
   ): Gap[] {
     const { gaps, checkpointTs, snapshots } = this.#backup.manifest;
     const missedGaps = deletions.flatMap(({ range, fromTs, untilTs }): Gap[] => {

@@ -16,7 +16,7 @@ import { checkMethods, checkNumber } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import type { Entry, Timestamp } from "../types.ts";
-import { waitForWrites, writeQueueOf } from "./writes.ts";
+import { getWriteQueue, waitForWrites } from "./writes.ts";
 
 /** Options common to the adapters. */
 export interface StoreOptions {
@@ -34,7 +34,7 @@ export interface StoreOptions {
   readonly sweepEveryMs?: number | undefined;
 }
 
-export interface NewEntry<T> extends ExpiryOptions {
+export interface EntryToWrite<T> extends ExpiryOptions {
   readonly key: string;
   readonly value: T;
 }
@@ -103,7 +103,7 @@ export class EntryStore<T> {
     apply: (txn: Transaction) => R | Promise<R>,
     sizeBytes: number = 0,
   ): Promise<R> {
-    return writeQueueOf(this.client).submit(keys.map((key) => this.prefix + key), {
+    return getWriteQueue(this.client).submit(keys.map((key) => this.prefix + key), {
       apply,
       sizeBytes,
     }) as Promise<R>;
@@ -114,7 +114,7 @@ export class EntryStore<T> {
    * undefined if the commit response was lost.
    */
   async set(
-    entries: readonly NewEntry<T>[],
+    entries: readonly EntryToWrite<T>[],
     extraWrites?: (txn: Transaction) => unknown,
   ): Promise<Timestamp | undefined> {
     // Encoded before the first await, since the caller may modify a value after the call.
@@ -176,11 +176,11 @@ export class EntryStore<T> {
 
   #waitForWrites(keys?: readonly string[]): Promise<void> {
     if (keys === undefined) return waitForWrites(this.client, this.prefix);
-    return writeQueueOf(this.client).settled(keys.map((key) => this.prefix + key));
+    return getWriteQueue(this.client).settled(keys.map((key) => this.prefix + key));
   }
 }
 
-export function storeOptions(options: StoreOptions, defaultPrefix: string): StoreOptions {
+export function parseStoreOptions(options: StoreOptions, defaultPrefix: string): StoreOptions {
   const { prefix, sweepEveryMs } = STORE_SCHEMA.read("the options of the store", options);
   return { prefix: prefix ?? defaultPrefix, sweepEveryMs };
 }

@@ -86,10 +86,10 @@ export type SessionStoreClass<P extends SessionPackage> = new (
 ) => InstanceType<P["Store"]> & SessionStore;
 
 /** The part of a stored session that `touch()` updates. */
-interface Lifetime {
+interface SessionExpiry {
   readonly expiresAtMs: number;
   /** The cookie without `expires` and `originalMaxAge`, as JSON. */
-  readonly attributes: string;
+  readonly cookieAttributes: string;
 }
 
 /** Creates the store class. The default `prefix` is `session/`. */
@@ -99,11 +99,14 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     readonly #ttlMs: number;
     readonly #touchAfterMs: number;
     /** The results of recent `get()` calls, so that the same request's `touch()` needs no read. */
-    readonly #recentReads = new Map<string, { atMs: number; lifetime: Lifetime | undefined }>();
+    readonly #recentReads = new Map<string, { readAtMs: number; sessionExpiry: SessionExpiry | undefined }>();
 
     constructor(client: Client, options: SessionStoreOptions = {}) {
       super();
-      const { ttlMs, touchAfterMs, ...storeOptions } = OPTIONS.read("the options of the store", options);
+      const { ttlMs, touchAfterMs, ...storeOptions } = OPTIONS_SCHEMA.read(
+        "the options of the store",
+        options,
+      );
       this.#touchAfterMs = touchAfterMs;
       this.#ttlMs = ttlMs;
       this.#sessions = new EntryStore(client, { ...storeOptions, prefix: storeOptions.prefix ?? "session/" });
@@ -147,30 +150,34 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
     async #get(sid: string): Promise<StoredSession | null> {
       if (this.#recentReads.size >= MAX_RECENT_READS) this.#recentReads.clear();
       // Add the cache entry before the read, so that a concurrent write invalidates it.
-      const recentRead = this.#recentReads.get(sid) ?? { atMs: 0, lifetime: undefined };
+      const recentRead = this.#recentReads.get(sid) ?? { readAtMs: 0, sessionExpiry: undefined };
       this.#recentReads.set(sid, recentRead);
       const entry = await this.#sessions.getEntry(sid);
       const session: StoredSession | null = entry === undefined ? null : JSON.parse(entry.value);
-      recentRead.atMs = this.#nowMs();
-      recentRead.lifetime = entry && { expiresAtMs: entry.expiresAtMs, attributes: attributesOf(session) };
+      recentRead.readAtMs = this.#nowMs();
+      recentRead.sessionExpiry = entry &&
+        { expiresAtMs: entry.expiresAtMs, cookieAttributes: serializeCookieAttributes(session) };
       return session;
     }
 
     async #touch(sid: string, { cookie }: StoredSession): Promise<void> {
       const update: StoredSession = JSON.parse(JSON.stringify({ cookie }));
       const expiry = this.#expiryOf(update);
-      const isRedundant = (stored: Lifetime, nowMs: number): boolean => {
+      const isRedundant = (stored: SessionExpiry, nowMs: number): boolean => {
         const newExpiryMs = "ttlMs" in expiry ? nowMs + expiry.ttlMs : expiry.expiresAtMs;
         // `nowMs` is an estimate, so a TTL can appear slightly shorter than the stored one.
         const extensionMs = "ttlMs" in expiry
           ? Math.abs(newExpiryMs - stored.expiresAtMs)
           : newExpiryMs - stored.expiresAtMs;
         return extensionMs >= 0 && extensionMs < Math.min(this.#touchAfterMs, (newExpiryMs - nowMs) / 100) &&
-          stored.attributes === attributesOf(update);
+          stored.cookieAttributes === serializeCookieAttributes(update);
       };
-      const { atMs = 0, lifetime } = this.#recentReads.get(sid) ?? {};
+      const { readAtMs = 0, sessionExpiry } = this.#recentReads.get(sid) ?? {};
       const nowMs = this.#nowMs();
-      if (lifetime !== undefined && nowMs - atMs < this.#touchAfterMs && isRedundant(lifetime, nowMs)) return;
+      if (
+        sessionExpiry !== undefined && nowMs - readAtMs < this.#touchAfterMs &&
+        isRedundant(sessionExpiry, nowMs)
+      ) return;
       this.#recentReads.delete(sid);
       await this.#sessions.write([sid], async (txn) => {
         const sessions = this.#sessions.in(txn);
@@ -179,7 +186,10 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
         if (entry === undefined) return;
         const stored: StoredSession = JSON.parse(entry.value);
         if (
-          isRedundant({ expiresAtMs: entry.expiresAtMs, attributes: attributesOf(stored) }, sessions.nowMs)
+          isRedundant(
+            { expiresAtMs: entry.expiresAtMs, cookieAttributes: serializeCookieAttributes(stored) },
+            sessions.nowMs,
+          )
         ) return;
         await sessions.replace(sid, JSON.stringify({ ...stored, ...update }), expiry);
       });
@@ -217,7 +227,7 @@ export function defineSessionStore<P extends SessionPackage>({ Store }: P): Sess
 }
 
 /** Omits `originalMaxAge`: express-session recomputes it from the clock, so it drifts between requests. */
-function attributesOf(session: StoredSession | null): string {
+function serializeCookieAttributes(session: StoredSession | null): string {
   const cookie = {
     ...session?.cookie,
     expires: Boolean(session?.cookie?.expires),
@@ -227,7 +237,7 @@ function attributesOf(session: StoredSession | null): string {
 }
 
 const MAX_RECENT_READS = 10_000;
-const OPTIONS = schema.object<SessionStoreOptions, StoreOptions>({
+const OPTIONS_SCHEMA = schema.object<SessionStoreOptions, StoreOptions>({
   ...STORE_SCHEMA.fields,
   ttlMs: schema.number(1, 1e15).default(86_400_000),
   touchAfterMs: schema.number(0, 1e15).default(60_000),

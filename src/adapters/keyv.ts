@@ -36,8 +36,8 @@ import type { Client } from "../client/client.ts";
 import { getInternals } from "../client/internals.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
-import { type MarkedValue, markedValues } from "./marked_value.ts";
+import { EntryStore, parseStoreOptions, type StoreOptions } from "./entry_store.ts";
+import { type MarkedValue, markedValueCodec } from "./marked_value.ts";
 
 export type { StoreOptions } from "./entry_store.ts";
 
@@ -74,12 +74,12 @@ export interface KeyvStore {
 
 /** Creates a Keyv storage adapter. The default `prefix` is `keyv/`. */
 export function createKeyvStore(client: Client, options: StoreOptions = {}): KeyvStore {
-  return new KeyvAdapter(new EntryStore(client, storeOptions(options, "keyv/"), markedValues()));
+  return new KeyvAdapter(new EntryStore(client, parseStoreOptions(options, "keyv/"), markedValueCodec()));
 }
 
 /**
  * Keyv normally prefixes keys with the namespace. Keyv 5 with `useKeyPrefix: false` passes unprefixed keys,
- * which are stored under the namespace and `BARE_MARKER`. Earlier releases stored them unchanged. Such legacy
+ * which are stored under the namespace and `UNPREFIXED_MARKER`. Earlier releases stored them unchanged. Such legacy
  * entries have no namespace, so every namespace falls back to them until its first `clear()` stores a marker.
  *
  * `hasMany()` is omitted on purpose: if it existed, Keyv 6 would stop prefixing keys, and instances could no
@@ -91,10 +91,10 @@ class KeyvAdapter implements KeyvStore {
   readonly opts = { dialect: "etcd", url: "" };
   readonly #store: EntryStore<MarkedValue<unknown>>;
   /** The key prefixes of the Keyv instances that were attached earlier. */
-  readonly #earlierPrefixes = new Set<string>();
+  readonly #attachedPrefixes = new Set<string>();
   #version: 5 | 6 | undefined;
   /** Whether Keyv has passed unprefixed keys; undefined until the first key. */
-  #hasBareKeys: boolean | undefined;
+  #hasUnprefixedKeys: boolean | undefined;
 
   constructor(store: EntryStore<MarkedValue<unknown>>) {
     this.#store = store;
@@ -110,7 +110,7 @@ class KeyvAdapter implements KeyvStore {
    * Each Keyv instance calls this when it attaches, before setting `namespace`. The store emits no events.
    */
   on(): this {
-    if (this.#version !== undefined) this.#earlierPrefixes.add(prefixOf(this.namespace));
+    if (this.#version !== undefined) this.#attachedPrefixes.add(prefixOf(this.namespace));
     this.#version ??= 5;
     return this;
   }
@@ -123,7 +123,7 @@ class KeyvAdapter implements KeyvStore {
 
   async getMany<T>(keys: string[]): Promise<(T | undefined)[]> {
     if (keys.length === 0) return [];
-    const { mappings, stored, legacy, marker } = this.#locate(keys);
+    const { mappings, stored, legacy, marker } = this.#mapKeys(keys);
     const existing = await (await this.#store.snapshot(stored)).batchGet([...stored, ...legacy]);
     return mappings.map(({ key, storedKey }) => {
       const usesLegacy = !existing.has(storedKey) && !existing.has(marker) &&
@@ -138,7 +138,7 @@ class KeyvAdapter implements KeyvStore {
   }
 
   async setMany(entries: { key: string; value: unknown; ttl?: number | undefined }[]): Promise<boolean[]> {
-    const location = this.#locate(entries.map(({ key }) => key));
+    const keyMapping = this.#mapKeys(entries.map(({ key }) => key));
     await this.#store.set(
       entries.map(({ key, value, ttl }) => ({
         key: this.#storedKey(key),
@@ -146,7 +146,7 @@ class KeyvAdapter implements KeyvStore {
         ttlMs: ttl ?? undefined,
       })),
       // Delete legacy entries, which would otherwise reappear when the new ones expire.
-      (txn) => this.#deleteLegacy(txn, location),
+      (txn) => this.#deleteLegacy(txn, keyMapping),
     );
     return entries.map(() => true);
   }
@@ -169,16 +169,16 @@ class KeyvAdapter implements KeyvStore {
   async clear(): Promise<void> {
     this.#assertNotShared();
     const prefix = prefixOf(this.namespace);
-    if (this.#version === 5 && prefix !== "" && this.#hasBareKeys !== false) {
-      await this.#store.set([{ key: BARE_MARKER + prefix, value: { value: true, isLegacy: false } }]);
+    if (this.#version === 5 && prefix !== "" && this.#hasUnprefixedKeys !== false) {
+      await this.#store.set([{ key: UNPREFIXED_MARKER + prefix, value: { value: true, isLegacy: false } }]);
     }
     await this.#store.clear(prefix);
   }
 
   async *iterator<T>(namespace?: string): AsyncGenerator<[string, T], void, undefined> {
-    const unprefixed = prefixOf(namespace) + BARE_MARKER;
+    const unprefixed = prefixOf(namespace) + UNPREFIXED_MARKER;
     for await (const { key, value: { value } } of this.#store.list(prefixOf(namespace))) {
-      if (!key.startsWith(BARE_MARKER)) {
+      if (!key.startsWith(UNPREFIXED_MARKER)) {
         yield [key.startsWith(unprefixed) ? key.slice(unprefixed.length) : key, value as T];
       }
     }
@@ -190,13 +190,15 @@ class KeyvAdapter implements KeyvStore {
 
   async #delete(keys: readonly string[]): Promise<boolean[]> {
     if (keys.length === 0) return [];
-    const location = this.#locate(keys);
-    return await this.#store.write(location.stored, async (txn) => {
+    const keyMapping = this.#mapKeys(keys);
+    return await this.#store.write(keyMapping.stored, async (txn) => {
       const view = this.#store.in(txn);
-      const existing = new Set((await view.batchGet(location.stored)).keys());
+      const existing = new Set((await view.batchGet(keyMapping.stored)).keys());
       for (const key of existing) view.delete(key);
-      const legacy = await this.#deleteLegacy(txn, location);
-      return location.mappings.map(({ key, storedKey }) => existing.delete(storedKey) || legacy.delete(key));
+      const legacy = await this.#deleteLegacy(txn, keyMapping);
+      return keyMapping.mappings.map(({ key, storedKey }) =>
+        existing.delete(storedKey) || legacy.delete(key)
+      );
     });
   }
 
@@ -211,10 +213,10 @@ class KeyvAdapter implements KeyvStore {
     return new Set(keys);
   }
 
-  #locate(keys: readonly string[]): KeyMapping {
+  #mapKeys(keys: readonly string[]): KeyMapping {
     const mappings = keys.map((key) => ({ key, storedKey: this.#storedKey(key) }));
     const unprefixed = mappings.filter(({ key, storedKey }) => key !== storedKey).map(({ key }) => key);
-    const marker = BARE_MARKER + prefixOf(this.namespace);
+    const marker = UNPREFIXED_MARKER + prefixOf(this.namespace);
     return {
       mappings,
       stored: mappings.map(({ storedKey }) => storedKey),
@@ -226,15 +228,15 @@ class KeyvAdapter implements KeyvStore {
   #storedKey(key: string): string {
     const prefix = prefixOf(this.namespace);
     // Only Keyv 5 passes the namespace to the store.
-    const isBare = this.#version === 5 && !key.startsWith(prefix) && !this.#isShared();
-    this.#hasBareKeys ||= isBare;
-    return isBare ? prefix + BARE_MARKER + key : key;
+    const isUnprefixed = this.#version === 5 && !key.startsWith(prefix) && !this.#isShared();
+    this.#hasUnprefixedKeys ||= isUnprefixed;
+    return isUnprefixed ? prefix + UNPREFIXED_MARKER + key : key;
   }
 
   /** Keyv 5 instances that share a store overwrite each other's `namespace`. */
   #isShared(): boolean {
     return this.#version === 5 &&
-      this.#earlierPrefixes.size > (this.#earlierPrefixes.has(prefixOf(this.namespace)) ? 1 : 0);
+      this.#attachedPrefixes.size > (this.#attachedPrefixes.has(prefixOf(this.namespace)) ? 1 : 0);
   }
 
   #assertNotShared(): void {
@@ -261,4 +263,4 @@ function prefixOf(namespace: string | undefined): string {
 }
 
 /** Starts with a Unicode noncharacter, so that it does not occur in application keys. */
-const BARE_MARKER = "\uffffbare:";
+const UNPREFIXED_MARKER = "\uffffbare:";

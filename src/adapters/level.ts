@@ -29,7 +29,7 @@ import { bytes } from "../codec/scalars.ts";
 import { checkMethods } from "../config/checks.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { Entry } from "../types.ts";
-import { waitForWrites, writeQueueOf } from "./writes.ts";
+import { getWriteQueue, waitForWrites } from "./writes.ts";
 import { getInternals } from "../client/internals.ts";
 import { structured } from "../codec/structured.ts";
 import { TikvError } from "../errors.ts";
@@ -138,17 +138,17 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<Uint8Array | undefined> {
       const data = snapshot?.data ?? this.#snapshot("latest");
-      const copy = copyBytes(key);
-      return valueOf(await (await data).get(copy));
+      const keyCopy = copyBytes(key);
+      return decodeValue(await (await data).get(keyCopy));
     }
 
     async _getMany(
       keys: Uint8Array[],
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<(Uint8Array | undefined)[]> {
-      const copy = keys.map((key) => copyBytes(key));
-      const values = await (await (snapshot?.data ?? this.#snapshot())).batchGet(copy);
-      return copy.map((key) => valueOf(values.get(key)));
+      const keyCopy = keys.map((key) => copyBytes(key));
+      const values = await (await (snapshot?.data ?? this.#snapshot())).batchGet(keyCopy);
+      return keyCopy.map((key) => decodeValue(values.get(key)));
     }
 
     async _has(key: Uint8Array, options: Pick<RangeOptions, "snapshot">): Promise<boolean> {
@@ -173,10 +173,10 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
         key: copyBytes(operation.key),
         value: operation.type === "put" ? concatBytes(VALUE_HEADER, operation.value) : undefined,
       }));
-      await writeQueueOf(this.#client).submit(writes.map(({ key }) => this.#keyPrefix + hex(key)), {
+      await getWriteQueue(this.#client).submit(writes.map(({ key }) => this.#keyPrefix + hex(key)), {
         sizeBytes: writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0),
         apply: (txn) => {
-          const data = txn.sub(this.#keyPrefix, BYTES);
+          const data = txn.sub(this.#keyPrefix, BYTE_CODECS);
           for (const { key, value } of writes) {
             if (value === undefined) data.delete(key);
             else data.put(key, value);
@@ -186,7 +186,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     async _clear(options: RangeOptions): Promise<void> {
-      const bounds = boundsOf(options);
+      const bounds = toBounds(options);
       await waitForWrites(this.#client, this.#keyPrefix);
       const data = await (options.snapshot?.data ?? this.#snapshot());
       const { reverse, limit } = options;
@@ -219,7 +219,9 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     #snapshot(ts?: "latest"): Promise<Snapshot> {
-      const data = this.#client.snapshot({ ts }).then((snapshot) => snapshot.sub(this.#keyPrefix, BYTES));
+      const data = this.#client.snapshot({ ts }).then((snapshot) =>
+        snapshot.sub(this.#keyPrefix, BYTE_CODECS)
+      );
       // Avoid an unhandled rejection: the promise may be awaited much later, or never.
       data.catch(() => {});
       return data;
@@ -232,10 +234,10 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
 
 type IteratorClass = new (db: unknown, options: RangeOptions, data: Promise<Snapshot>) => object;
 
-/** Subclasses an abstract-level iterator; `itemOf` maps each entry to an item. */
+/** Subclasses an abstract-level iterator; `toItem` maps each entry to an item. */
 function defineIterator(
   Base: AbstractLevelPackage["AbstractIterator"],
-  itemOf: (entry: Entry) => unknown,
+  toItem: (entry: Entry) => unknown,
 ): IteratorClass {
   return class extends Base {
     readonly #cursor: LevelCursor;
@@ -250,7 +252,7 @@ function defineIterator(
     }
 
     async _nextv(size: number): Promise<unknown[]> {
-      return (await this.#cursor.take(size)).map(itemOf);
+      return (await this.#cursor.nextBatch(size)).map(toItem);
     }
 
     _seek(target: Uint8Array): void {
@@ -274,14 +276,14 @@ class LevelCursor {
 
   constructor(data: Promise<Snapshot>, options: RangeOptions) {
     this.#data = data;
-    this.#range = boundsOf(options);
+    this.#range = toBounds(options);
     this.#remainingRange = this.#range;
     this.#isReverse = options.reverse;
     this.#limit = Number.isSafeInteger(options.limit) && options.limit > 0 ? options.limit : Infinity;
     this.#keysOnly = options.values === false;
   }
 
-  async take(count: number): Promise<Entry[]> {
+  async nextBatch(count: number): Promise<Entry[]> {
     this.#entries ??= this.#scan(await this.#data)[Symbol.asyncIterator]();
     const entries: Entry[] = [];
     while (entries.length < count) {
@@ -323,14 +325,14 @@ interface LevelBounds {
   readonly end: Uint8Array | undefined;
 }
 
-function boundsOf({ gt, gte, lt, lte }: RangeOptions): LevelBounds {
+function toBounds({ gt, gte, lt, lte }: RangeOptions): LevelBounds {
   const start = gte ?? (gt === undefined ? undefined : keyAfter(gt));
   const end = lte === undefined ? lt : keyAfter(lte);
   const isEmpty = end !== undefined && compareBytes(start ?? new Uint8Array(0), end) >= 0;
   return isEmpty ? EMPTY_RANGE : { start: start && copyBytes(start), end: end && copyBytes(end) };
 }
 
-function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
+function decodeValue(stored: Uint8Array | undefined): Uint8Array | undefined {
   return stored?.subarray(VALUE_HEADER.length);
 }
 
@@ -405,7 +407,7 @@ const MIGRATION_DONE: MigrationProgress = { copied: 0, isDone: true };
 const PAGE_KEYS = 256;
 const PAGE_BYTES = 4 * 1024 * 1024;
 
-const BYTES = { key: bytes, value: bytes };
+const BYTE_CODECS = { key: bytes, value: bytes };
 const CLEAR_BATCH_SIZE = 1_000;
 /** An empty range. Two empty bounds would select all keys. */
 const EMPTY_RANGE: LevelBounds = { start: Uint8Array.of(0), end: Uint8Array.of(0) };

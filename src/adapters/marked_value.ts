@@ -19,7 +19,7 @@ export interface MarkedValue<T> {
 }
 
 /** A structured codec that adds the marker. */
-export function markedValues<T>(): Codec<MarkedValue<T>> {
+export function markedValueCodec<T>(): Codec<MarkedValue<T>> {
   const baseCodec = structured<T>();
   return {
     encode: ({ value, isLegacy }) => {

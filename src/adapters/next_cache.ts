@@ -88,13 +88,16 @@ interface TagState {
 
 /** Creates a cache handler. The default `prefix` is `next/`. */
 export function createNextCacheHandler(client: Client, options: NextCacheOptions = {}): NextCacheHandler {
-  const { prefix = "next/", sweepEveryMs, maxTtlMs } = OPTIONS.read("the options of the store", options);
+  const { prefix = "next/", sweepEveryMs, maxTtlMs } = OPTIONS_SCHEMA.read(
+    "the options of the store",
+    options,
+  );
   const store = new EntryStore<StoredCacheEntry | TagState>(client, { prefix, sweepEveryMs });
   const pendingWrites = new Map<string, Promise<void>>();
   // Caches the soft tags' expiration by array identity: after a hit, Next.js calls `getExpiration()` with the
   // array that it passed to `get()`.
   let expirations = new WeakMap<readonly string[], number>();
-  const statesOf = async (tags: readonly string[]): Promise<TagState[]> => {
+  const readTagStates = async (tags: readonly string[]): Promise<TagState[]> => {
     const states = await store.getMany(tags.map((tag) => `t${tag}`));
     const nowMs = systemClock.wallNow();
     return states.map((state) => tagStateAt(state as TagState | undefined, nowMs));
@@ -119,7 +122,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     const storedEntry = await store.get(storedKey(key)) as StoredCacheEntry | undefined;
     if (storedEntry?.key !== key) return undefined;
     const cached = expirations;
-    const states = await statesOf([...storedEntry.tags, ...softTags]);
+    const states = await readTagStates([...storedEntry.tags, ...softTags]);
     const { endedAtMs, staleAtMs } = mergeTagStates(states);
     if (endedAtMs > storedEntry.timestamp) return undefined;
     cached.set(softTags, mergeTagStates(states.slice(storedEntry.tags.length)).endedAtMs);
@@ -134,7 +137,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
       const cached = expirations.get(tags);
       expirations.delete(tags);
       // With `Infinity`, Next.js leaves the check to `get()`.
-      return cached ?? (await statesOf(tags).then(mergeTagStates, treatAsMiss))?.endedAtMs ?? Infinity;
+      return cached ?? (await readTagStates(tags).then(mergeTagStates, treatAsMiss))?.endedAtMs ?? Infinity;
     },
     refreshTags: () => Promise.resolve(),
     get: async (key, softTags) => {
@@ -202,7 +205,7 @@ function mergeTagStates(states: readonly TagState[]): TagState {
 const NO_INVALIDATION: TagState = { endedAtMs: 0, staleAtMs: 0, endsAtMs: 0 };
 const MAX_KEY_LENGTH = 1_000;
 const MAX_TIME_MS = 8e15;
-const OPTIONS = schema.object<NextCacheOptions, StoreOptions>({
+const OPTIONS_SCHEMA = schema.object<NextCacheOptions, StoreOptions>({
   ...STORE_SCHEMA.fields,
   maxTtlMs: schema.number(1).default(30 * 86_400_000),
 });

@@ -24,7 +24,7 @@ import type { ExpiringValue } from "../expiry/layout.ts";
 import { checkNumber } from "../config/checks.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { EntryStore } from "./entry_store.ts";
-import { type MarkedValue, markedValues } from "./marked_value.ts";
+import { type MarkedValue, markedValueCodec } from "./marked_value.ts";
 
 /**
  * The exports of `rate-limiter-flexible` that {@linkcode defineRateLimiter} uses; pass its module namespace.
@@ -80,14 +80,14 @@ interface CounterState {
 
 /** Creates the limiter class. */
 export function defineRateLimiter<P extends RateLimiterPackage>(
-  limiters: P,
+  limiterPackage: P,
 ): RateLimiterClass<P> {
-  const { RateLimiterRes } = limiters;
-  const RateLimiterStoreAbstract = findBaseClass(limiters);
+  const { RateLimiterRes } = limiterPackage;
+  const RateLimiterStoreAbstract = findBaseClass(limiterPackage);
   class RateLimiterTikv extends RateLimiterStoreAbstract {
     readonly #counters: EntryStore<MarkedValue<number>>;
     /** The counters that earlier releases stored under the default prefix because they ignored `prefix`. */
-    readonly #legacy: EntryStore<MarkedValue<number>> | undefined;
+    readonly #legacyCounters: EntryStore<MarkedValue<number>> | undefined;
 
     constructor(options: RateLimiterTikvOptions) {
       const { storeClient, storePrefix, prefix, sweepEveryMs, ...baseOptions } = options;
@@ -95,9 +95,9 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
       this.#counters = new EntryStore(storeClient, {
         prefix: storePrefix ?? (prefix || DEFAULT_PREFIX),
         sweepEveryMs,
-      }, markedValues<number>());
-      this.#legacy = storePrefix === undefined && this.#counters.prefix !== DEFAULT_PREFIX
-        ? new EntryStore(storeClient, { prefix: DEFAULT_PREFIX, sweepEveryMs }, markedValues<number>())
+      }, markedValueCodec<number>());
+      this.#legacyCounters = storePrefix === undefined && this.#counters.prefix !== DEFAULT_PREFIX
+        ? new EntryStore(storeClient, { prefix: DEFAULT_PREFIX, sweepEveryMs }, markedValueCodec<number>())
         : undefined;
     }
 
@@ -113,7 +113,7 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
     async _get(id: string | number): Promise<CounterState | null> {
       const key = String(id);
       const counters = await this.#counters.snapshot([key]);
-      const counter = await counters.getEntry(key) ?? legacyOnly(await this.#legacy?.getEntry(key));
+      const counter = await counters.getEntry(key) ?? legacyOnly(await this.#legacyCounters?.getEntry(key));
       if (counter === undefined) return null;
       return {
         points: counter.value.value,
@@ -164,17 +164,17 @@ export function defineRateLimiter<P extends RateLimiterPackage>(
 
     async close(): Promise<void> {
       await this.#counters.close();
-      await this.#legacy?.close();
+      await this.#legacyCounters?.close();
     }
 
     async #read(txn: Transaction, key: string): Promise<Counter | undefined> {
       return await this.#counters.in(txn).getEntry(key) ??
-        legacyOnly(await this.#legacy?.in(txn).getEntry(key));
+        legacyOnly(await this.#legacyCounters?.in(txn).getEntry(key));
     }
 
     async #deleteLegacy(txn: Transaction, key: string): Promise<void> {
-      const legacy = this.#legacy?.in(txn);
-      if (legacyOnly(await legacy?.getEntry(key)) !== undefined) legacy?.delete(key);
+      const legacyCounters = this.#legacyCounters?.in(txn);
+      if (legacyOnly(await legacyCounters?.getEntry(key)) !== undefined) legacyCounters?.delete(key);
     }
   }
 

@@ -35,7 +35,7 @@
 import type { Client } from "../client/client.ts";
 import { checkNumber } from "../config/checks.ts";
 import type { Timestamp } from "../types.ts";
-import { EntryStore, type StoreOptions, storeOptions } from "./entry_store.ts";
+import { EntryStore, parseStoreOptions, type StoreOptions } from "./entry_store.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import { getInternals } from "../client/internals.ts";
 import { kindOf } from "../errors.ts";
@@ -90,7 +90,7 @@ export interface UnstorageDriver {
 
 /** Creates an unstorage driver. The default `prefix` is `storage/`. */
 export function createUnstorageDriver(client: Client, options: StoreOptions = {}): UnstorageDriver {
-  const store = new EntryStore<unknown>(client, storeOptions(options, "storage/"));
+  const store = new EntryStore<unknown>(client, parseStoreOptions(options, "storage/"));
   const watches = new Set<KeyWatch>();
   const notify = (event: KeyEvent, key: string, commitTs: Timestamp | undefined): void => {
     if (commitTs === undefined) return;
@@ -199,8 +199,8 @@ class KeyWatch {
     const commits = this.#reportedCommits.get(key) ?? [];
     if (commits.at(-1) !== commitTs) commits.push(commitTs);
     // Bound the memory while the feed is down. A dropped record only causes a duplicate event.
-    if (commits.length > MAX_REPORTED) commits.length = 0;
-    if (this.#reportedCommits.size < MAX_REPORTED) this.#reportedCommits.set(key, commits);
+    if (commits.length > MAX_REPORTED_COMMITS) commits.length = 0;
+    if (this.#reportedCommits.size < MAX_REPORTED_COMMITS) this.#reportedCommits.set(key, commits);
     this.#deliver(event, key);
   }
 
@@ -213,11 +213,11 @@ class KeyWatch {
     const { signal } = this.#abortController;
     const { warn, environment: { clock } } = getInternals(this.#client);
     let since: Timestamp | string | undefined;
-    let failures = 0;
+    let failureCount = 0;
     while (!signal.aborted) {
       try {
-        if (failures > 0) {
-          const backoffMs = Math.min(250 * 2 ** failures, MAX_BACKOFF_MS);
+        if (failureCount > 0) {
+          const backoffMs = Math.min(250 * 2 ** failureCount, MAX_BACKOFF_MS);
           await Deadline.never(clock).withSignal(signal).sleep(backoffMs, "resume the watch");
         }
         since ??= (await this.#client.snapshot({ signal })).ts;
@@ -227,7 +227,7 @@ class KeyWatch {
         }).sub(this.#prefix);
         for await (const event of changes) {
           onOpen();
-          failures = 0;
+          failureCount = 0;
           since = event.cursor;
           this.#onFeedEvent(event);
           await this.#deliveryChain;
@@ -237,12 +237,12 @@ class KeyWatch {
         if (signal.aborted) return;
         if (this.#feedTs === 0n) throw error;
         if (this.#client.isClosed) return;
-        failures++;
+        failureCount++;
         if (kindOf(error) === "snapshot-too-old") since = undefined;
-        const recovery = since === undefined
+        const recoveryMessage = since === undefined
           ? "restarts at the current time, skipping changes"
           : "will resume";
-        warn(`The watch of "${this.#prefix}" failed and ${recovery}`, error);
+        warn(`The watch of "${this.#prefix}" failed and ${recoveryMessage}`, error);
       }
     }
   }
@@ -277,4 +277,4 @@ class KeyWatch {
 /** Non-fatal decoding, so that a key with invalid UTF-8 from another writer does not stop the watch. */
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 const MAX_BACKOFF_MS = 5_000;
-const MAX_REPORTED = 100_000;
+const MAX_REPORTED_COMMITS = 100_000;

@@ -13,7 +13,7 @@ export interface AdapterWrite {
   readonly sizeBytes: number;
 }
 
-export function writeQueueOf(client: Client): WriteQueue<AdapterWrite, unknown> {
+export function getWriteQueue(client: Client): WriteQueue<AdapterWrite, unknown> {
   const queue = QUEUES.get(client) ?? new WriteQueue<AdapterWrite, unknown>(client, {
     apply: applyInOrder,
     draining: getInternals(client).draining,
@@ -27,7 +27,7 @@ export function writeQueueOf(client: Client): WriteQueue<AdapterWrite, unknown> 
 
 /** Resolves when the writes queued so far under a prefix have finished. */
 export function waitForWrites(client: Client, prefix: string): Promise<void> {
-  const queue = writeQueueOf(client);
+  const queue = getWriteQueue(client);
   return queue.settled([...queue.keys()].filter((key) => key.startsWith(prefix)));
 }
 

@@ -9,7 +9,7 @@ import { ALL_KEYS, intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { TxnSession } from "../txn/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../types.ts";
-import type { BackupRegistration, BackupRegistry, Deletion } from "./backup_registry.ts";
+import type { BackupRegistration, BackupRegistry, DeletionRecord } from "./backup_registry.ts";
 
 /** The backup registry, and a change feed for finding commits that a backup has not logged. */
 export interface BackupAccess {
@@ -20,7 +20,7 @@ export interface BackupAccess {
   ) => AsyncIterable<{ readonly kind: "transaction" | "resolved"; readonly ts: Timestamp }>;
 }
 
-export interface RangeDeletion {
+export interface RangeDeletionRequest {
   readonly session: TxnSession;
   readonly backups: BackupAccess;
   readonly range: KeyRange;
@@ -29,7 +29,10 @@ export interface RangeDeletion {
 }
 
 /** Runs `remove`, unless it would erase commits that a backup still has to log. */
-export async function guardBackups<T>(removal: RangeDeletion, remove: () => Promise<T>): Promise<T> {
+export async function withBackupGuard<T>(
+  removal: RangeDeletionRequest,
+  remove: () => Promise<T>,
+): Promise<T> {
   const guard = new BackupGuard(removal);
   const { environment: { clock }, observe } = removal.session.settings;
   const warn = (cause: unknown): void =>
@@ -38,8 +41,8 @@ export async function guardBackups<T>(removal: RangeDeletion, remove: () => Prom
   const stopRenewals = new AbortController();
   const renewals = (async (): Promise<void> => {
     const deadline = Deadline.after(clock, Infinity, stopRenewals.signal);
-    while (await deadline.sleep(LEASE_MS / 3, ACTION).then(() => true, () => false)) {
-      await guard.announce(LEASE_MS).catch(warn);
+    while (await deadline.sleep(LEASE_MS / 3, ACTION_TEXT).then(() => true, () => false)) {
+      await guard.recordDeletion(LEASE_MS).catch(warn);
     }
   })();
   // If `remove` fails, the lease is left to expire, because a store may still be deleting.
@@ -47,18 +50,18 @@ export async function guardBackups<T>(removal: RangeDeletion, remove: () => Prom
     stopRenewals.abort();
     return renewals;
   });
-  await guard.announce(0).catch(warn);
+  await guard.recordDeletion(0).catch(warn);
   return result;
 }
 
 class BackupGuard {
-  readonly #removal: RangeDeletion;
+  readonly #removal: RangeDeletionRequest;
   readonly #registry: BackupRegistry;
   /** Keyed by backup name. */
-  readonly #deletions = new Map<string, Omit<Deletion, "untilTs">>();
+  readonly #deletions = new Map<string, Omit<DeletionRecord, "untilTs">>();
   #startTs = 0n as Timestamp;
 
-  constructor(removal: RangeDeletion) {
+  constructor(removal: RangeDeletionRequest) {
     this.#removal = removal;
     this.#registry = removal.backups.registry();
   }
@@ -73,18 +76,18 @@ class BackupGuard {
       // A backup without a checkpoint has not started its log, so there is nothing to wait for.
       backups.filter(({ heldUntilTs, checkpointTs }) => heldUntilTs > nowTs && checkpointTs > 0n).map(
         async (backup) => {
-          this.#deletions.set(backup.name, { id, range, fromTs: await this.#safeTs(backup, nowTs) });
+          this.#deletions.set(backup.name, { id, range, fromTs: await this.#waitForLoggedTs(backup, nowTs) });
         },
       ),
     );
-    await this.announce(LEASE_MS);
+    await this.recordDeletion(LEASE_MS);
   }
 
   /**
    * Records the deletion for each backup. The backups are listed on every call, since a new one may have
    * started.
    */
-  async announce(leaseMs: number): Promise<void> {
+  async recordDeletion(leaseMs: number): Promise<void> {
     for (const { name, checkpointTs } of await this.#listBackups()) {
       const fromTs = checkpointTs < this.#startTs ? checkpointTs : this.#startTs;
       // An abandoned backup never acknowledges deletions. Use one fixed ID for them, so that records do not
@@ -92,16 +95,16 @@ class BackupGuard {
       const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs };
       this.#deletions.set(name, deletion);
       const untilTs = await this.#currentTs() + timestampOf(leaseMs) as Timestamp;
-      await this.#registry.announce(name, { ...deletion, untilTs }, this.#callOptions());
+      await this.#registry.putDeletion(name, { ...deletion, untilTs }, this.#callOptions());
     }
   }
 
   async #listBackups(): Promise<BackupRegistration[]> {
     const { session: { settings: { keyspace, observe } }, range, ignoreBackups, operation } = this.#removal;
-    const onDamaged = (key: string, cause: unknown): void =>
+    const onCorruptRecord = (key: string, cause: unknown): void =>
       observe({ type: "warning", message: `Ignoring the damaged backup record "${key}" in PD`, cause });
-    const registrations = await this.#registry.list(this.#callOptions(), onDamaged).catch((cause) => {
-      operation.deadline.throwIfExpired(ACTION);
+    const registrations = await this.#registry.list(this.#callOptions(), onCorruptRecord).catch((cause) => {
+      operation.deadline.throwIfExpired(ACTION_TEXT);
       if (!TikvError.is(cause)) throw cause;
       // A PD without meta storage has no backups.
       if (cause.kind === "unsupported") return [];
@@ -121,19 +124,21 @@ class BackupGuard {
    * Returns the timestamp up to which the backup has logged every commit in the range, waiting for it to
    * catch up if needed.
    */
-  async #safeTs(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp> {
+  async #waitForLoggedTs(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp> {
     const { operation: { deadline }, ignoreBackups } = this.#removal;
-    const unchangedTs = await this.#unchangedUntil(backup, nowTs);
+    const unchangedTs = await this.#findUnchangedTs(backup, nowTs);
     // After GC has passed the checkpoint, the backup cannot catch up anyway.
     if (unchangedTs === undefined) return backup.checkpointTs;
     if (unchangedTs >= nowTs) return nowTs;
     let { checkpointTs } = backup;
-    for (let idleMs = 0; idleMs < IDLE_MS; idleMs += POLL_MS) {
-      const latest = await this.#registry.get(backup.name, this.#callOptions()) ?? backup;
-      if (latest.checkpointTs >= nowTs) return nowTs;
-      if (latest.checkpointTs > checkpointTs) [checkpointTs, idleMs] = [latest.checkpointTs, 0];
+    for (let idleMs = 0; idleMs < IDLE_TIMEOUT_MS; idleMs += POLL_MS) {
+      const latestRegistration = await this.#registry.get(backup.name, this.#callOptions()) ?? backup;
+      if (latestRegistration.checkpointTs >= nowTs) return nowTs;
+      if (latestRegistration.checkpointTs > checkpointTs) {
+        [checkpointTs, idleMs] = [latestRegistration.checkpointTs, 0];
+      }
       if (ignoreBackups) break;
-      await deadline.sleep(POLL_MS, ACTION);
+      await deadline.sleep(POLL_MS, ACTION_TEXT);
     }
     if (ignoreBackups) return unchangedTs > checkpointTs ? unchangedTs : checkpointTs;
     const time = new Date(physicalMsOf(checkpointTs)).toISOString();
@@ -148,11 +153,14 @@ class BackupGuard {
    * Returns the timestamp up to which the range is unchanged since the backup's checkpoint; undefined if GC
    * has passed the checkpoint.
    */
-  async #unchangedUntil(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp | undefined> {
+  async #findUnchangedTs(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp | undefined> {
     const { backups, range, operation: { deadline } } = this.#removal;
     let unchangedTs = backup.checkpointTs;
     const controller = new AbortController();
-    const stop = deadline.within(FEED_MS).onExpired(ACTION, (reason) => controller.abort(reason));
+    const stop = deadline.within(FEED_TIMEOUT_MS).onExpired(
+      ACTION_TEXT,
+      (reason) => controller.abort(reason),
+    );
     try {
       const overlap = intersect(backup.range, range) ?? range;
       for await (
@@ -162,7 +170,7 @@ class BackupGuard {
         if (kind !== "resolved" || unchangedTs >= nowTs) break;
       }
     } catch (error) {
-      deadline.throwIfExpired(ACTION);
+      deadline.throwIfExpired(ACTION_TEXT);
       if (!TikvError.is(error)) throw error;
       if (error.kind === "snapshot-too-old") return undefined;
     } finally {
@@ -178,14 +186,14 @@ class BackupGuard {
 
   #callOptions(): CallOptions {
     const { session: { settings }, operation: { deadline } } = this.#removal;
-    deadline.throwIfExpired(ACTION);
+    deadline.throwIfExpired(ACTION_TEXT);
     return { signal: deadline.signal, timeoutMs: Math.min(settings.timeoutMs, deadline.remainingMs()) };
   }
 }
 
-const ACTION = "wait for the backups of the range";
+const ACTION_TEXT = "wait for the backups of the range";
 const LEASE_MS = 30_000;
-const FEED_MS = 30_000;
+const FEED_TIMEOUT_MS = 30_000;
 /** A running backup writes a checkpoint about once a second. */
-const IDLE_MS = 5_000;
+const IDLE_TIMEOUT_MS = 5_000;
 const POLL_MS = 250;

@@ -32,7 +32,7 @@ export interface BackupRegistration {
 }
 
 /** A range deletion, recorded for one backup. The backup removes the record after logging it. */
-export interface Deletion {
+export interface DeletionRecord {
   readonly id: string;
   readonly range: KeyRange;
   /** The backup has logged every commit in the range up to this timestamp. */
@@ -45,7 +45,7 @@ export interface Deletion {
  * Creates a registry for internal calls. It emits no call events, and remains usable while the client is
  * closing.
  */
-export function internalRegistry(core: PdCore): BackupRegistry {
+export function createInternalRegistry(core: PdCore): BackupRegistry {
   const run = createPdRunner({ ...core, running: undefined }, { isInternal: true });
   return new BackupRegistry(
     new PdStorage(core.storage, run, () => {
@@ -66,50 +66,58 @@ export class BackupRegistry {
    * 7.5 and are skipped.
    */
   async list(
-    call: CallOptions,
-    onDamaged: (key: string, cause: unknown) => void,
+    callOptions: CallOptions,
+    onCorruptRecord: (key: string, cause: unknown) => void,
   ): Promise<BackupRegistration[]> {
-    const { entries } = await this.#storage.list({ prefix: BACKUPS }, call);
+    const { entries } = await this.#storage.list({ prefix: BACKUPS_PREFIX }, callOptions);
     return entries.flatMap(({ key, value }) => {
       try {
         return value.length === 0 ? [] : [parse<BackupRegistration>(value)];
       } catch (cause) {
-        onDamaged(utf8Decode(key), cause);
+        onCorruptRecord(utf8Decode(key), cause);
         return [];
       }
     });
   }
 
-  async get(name: string, call: CallOptions): Promise<BackupRegistration | undefined> {
-    const value = await this.#storage.get(BACKUPS + name, call);
+  async get(name: string, callOptions: CallOptions): Promise<BackupRegistration | undefined> {
+    const value = await this.#storage.get(BACKUPS_PREFIX + name, callOptions);
     return value?.length ? parse<BackupRegistration>(value) : undefined;
   }
 
   /** Writes a registration and returns the previous one. */
   async put(
     { range, ...fields }: BackupRegistration,
-    call: CallOptions,
+    callOptions: CallOptions,
   ): Promise<BackupRegistration | undefined> {
-    const options = { ...call, withPrevious: true };
-    const { previous } = await this.#storage.put(BACKUPS + fields.name, serialize(range, fields), options);
+    const options = { ...callOptions, withPrevious: true };
+    const { previous } = await this.#storage.put(
+      BACKUPS_PREFIX + fields.name,
+      serialize(range, fields),
+      options,
+    );
     return previous?.length ? parse<BackupRegistration>(previous) : undefined;
   }
 
-  async deletions(name: string, call: CallOptions): Promise<Deletion[]> {
-    const { entries } = await this.#storage.list({ prefix: `${DELETIONS}${name}/` }, call);
-    return entries.filter(({ value }) => value.length > 0).map(({ value }) => parse<Deletion>(value));
+  async listDeletions(name: string, callOptions: CallOptions): Promise<DeletionRecord[]> {
+    const { entries } = await this.#storage.list({ prefix: `${DELETIONS_PREFIX}${name}/` }, callOptions);
+    return entries.filter(({ value }) => value.length > 0).map(({ value }) => parse<DeletionRecord>(value));
   }
 
-  async announce(name: string, { range, ...fields }: Deletion, call: CallOptions): Promise<void> {
-    await this.#storage.put(`${DELETIONS}${name}/${fields.id}`, serialize(range, fields), call);
+  async putDeletion(
+    name: string,
+    { range, ...fields }: DeletionRecord,
+    callOptions: CallOptions,
+  ): Promise<void> {
+    await this.#storage.put(`${DELETIONS_PREFIX}${name}/${fields.id}`, serialize(range, fields), callOptions);
   }
 
-  async acknowledge(name: string, { id }: Deletion, call: CallOptions): Promise<void> {
-    const key = `${DELETIONS}${name}/${id}`;
-    await this.#storage.delete(key, call).catch((error) => {
+  async removeDeletion(name: string, { id }: DeletionRecord, callOptions: CallOptions): Promise<void> {
+    const key = `${DELETIONS_PREFIX}${name}/${id}`;
+    await this.#storage.delete(key, callOptions).catch((error) => {
       // PD 7.5 has no Delete RPC, so overwrite the record with an empty value.
       if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
-      return this.#storage.put(key, "", call);
+      return this.#storage.put(key, "", callOptions);
     });
   }
 }
@@ -125,5 +133,5 @@ function parse<T>(bytes: Uint8Array): T {
   return { ...fields, range: { start: parseHex(startHex), end: parseHex(endHex) } };
 }
 
-const BACKUPS = "/tikv-client/backups/";
-const DELETIONS = "/tikv-client/range-deletions/";
+const BACKUPS_PREFIX = "/tikv-client/backups/";
+const DELETIONS_PREFIX = "/tikv-client/range-deletions/";

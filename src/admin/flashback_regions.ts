@@ -90,7 +90,7 @@ export async function prewriteRegions(
   { to, startTs }: Omit<FlashbackTimestamps, "commitTs">,
   operation: Operation,
 ): Promise<boolean> {
-  let noResponseLost = true;
+  let hasAllResponses = true;
   await forEachRegion(regions, async (region, { start, end }, regionOperation) => {
     const body = { startKey: start, endKey: end, version: to, startTs };
     try {
@@ -100,10 +100,10 @@ export async function prewriteRegions(
         regionOperation,
       );
     } finally {
-      if (regionOperation.pastUncertainty === "in-flight") noResponseLost = false;
+      if (regionOperation.pastUncertainty === "in-flight") hasAllResponses = false;
     }
   }, operation);
-  return noResponseLost;
+  return hasAllResponses;
 }
 
 /** A region left the flashback state before it was restored, so the flashback cannot finish. */
@@ -238,8 +238,8 @@ async function rollBackFlashbackLocks(
 ): Promise<void> {
   const withKeyPrefix = (key: Uint8Array): Uint8Array => Uint8Array.from([...keyPrefix, ...key]);
   const maxTs = await oracle.timestamp(operation);
-  for (let remaining: KeyRange | undefined = range; remaining !== undefined;) {
-    const result = await scanLocks({ routing, locks }, { range: remaining, maxTs }, operation);
+  for (let remainingRange: KeyRange | undefined = range; remainingRange !== undefined;) {
+    const result = await scanLocks({ routing, locks }, { range: remainingRange, maxTs }, operation);
     for (const { key, primaryLock, lockTtl, lockVersion } of result.locks) {
       if (lockTtl !== 0n || !equalBytes(withKeyPrefix(primaryLock), encodeBytes(withKeyPrefix(key)))) {
         continue;
@@ -251,7 +251,7 @@ async function rollBackFlashbackLocks(
       const { error } = await sendToKey(routing, key, { request, operation });
       if (error !== undefined) throw serverError("KvBatchRollback", error.abort || error.retryable);
     }
-    remaining = result.rest;
+    remainingRange = result.rest;
   }
 }
 

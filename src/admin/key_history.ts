@@ -74,11 +74,11 @@ export async function readKeyHistory(
     if (info === undefined) {
       throw new TikvError("protocol", "Cannot read the history: the response has no MVCC info");
     }
-    return attachToJsonDeep(deepCopy(historyOf(info)));
+    return attachToJsonDeep(deepCopy(toKeyHistory(info)));
   });
 }
 
-function historyOf({ lock, writes, values }: MvccInfo): KeyHistory {
+function toKeyHistory({ lock, writes, values }: MvccInfo): KeyHistory {
   // Short values are inlined in the write or lock record; long ones are in the default CF, keyed by startTs.
   const longValues = new Map(values.map(({ startTs, value }) => [startTs, value]));
   const valueOf = ({ type, startTs, shortValue }: ValueRecord): Uint8Array | undefined => {
@@ -95,7 +95,7 @@ function historyOf({ lock, writes, values }: MvccInfo): KeyHistory {
         value: valueOf(write),
       };
       // An overlapped rollback, whose startTs equals this commitTs, is stored as a flag on this write record.
-      return write.hasOverlappedRollback ? [rollbackOf(write.commitTs), version] : [version];
+      return write.hasOverlappedRollback ? [rollbackVersion(write.commitTs), version] : [version];
     }),
     lock: lock && {
       kind: kindOf(LOCK_KINDS, lock.type),
@@ -112,7 +112,7 @@ interface ValueRecord {
   readonly shortValue: Uint8Array;
 }
 
-function rollbackOf(startTs: bigint): KeyVersion {
+function rollbackVersion(startTs: bigint): KeyVersion {
   return { kind: "rollback", startTs: startTs as Timestamp, commitTs: undefined, value: undefined };
 }
 

@@ -48,11 +48,11 @@ export async function checksumRange(
   input: RangeInput,
   options: RangeChecksumOptions = {},
 ): Promise<RangeChecksum> {
-  const { ts: requestedTs } = OPTIONS.ofCall(options);
+  const { ts: requestedTs } = OPTIONS_SCHEMA.ofCall(options);
   const range = toRange(input);
   const { session, defaults, keyPrefix } = context;
-  const start = longCallOptions(session, { name: "ranges.checksum", options, defaults });
-  return await runOperation(session, start, async (operation) => {
+  const operationStart = longCallOptions(session, { name: "ranges.checksum", options, defaults });
+  return await runOperation(session, operationStart, async (operation) => {
     const ts = requestedTs ?? await session.oracle.timestamp(operation);
     const snapshot = new SnapshotContext(context, ts, txnSnapshotSettings(undefined, undefined));
     snapshot.assertFixedTs("checksum a range");
@@ -60,4 +60,4 @@ export async function checksumRange(
   });
 }
 
-const OPTIONS = schema.call<RangeChecksumOptions>({ ts: schema.custom((_, ts) => checkReadTs(ts)) });
+const OPTIONS_SCHEMA = schema.call<RangeChecksumOptions>({ ts: schema.custom((_, ts) => checkReadTs(ts)) });

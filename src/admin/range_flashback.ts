@@ -16,7 +16,7 @@ import { longCallOptions, runOperation } from "../observe/lifecycle.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
 import type { BarrierRef, BarrierRequest } from "./gc/barriers.ts";
 import { forceResolveRange } from "../txn/locks/lock_scan.ts";
-import { boundedRange, type Concurrency, CONCURRENCY_SCHEMA } from "./range_removal.ts";
+import { type Concurrency, CONCURRENCY_SCHEMA, requireBoundedRange } from "./range_removal.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   enterFlashbackState,
@@ -112,8 +112,8 @@ export async function flashbackRange(
   const { session, clock, defaults } = context;
   const { to, cursor, onProgress, concurrency = session.routing.concurrency } = FLASHBACK_OPTIONS_SCHEMA
     .ofCall(options);
-  const range = boundedRange(input, "flash back");
-  const checkpoint = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
+  const range = requireBoundedRange(input, "flash back");
+  const checkpoint = cursor === undefined ? undefined : parseCheckpoint({ ...context, range, to }, cursor);
   const start = longCallOptions(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (parent) => {
     // Ignore the undetermined state of individual requests: a flashback error reports the outcome for the
@@ -209,24 +209,24 @@ function barrierName(id: bigint): string {
  */
 async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
   const { session: { oracle }, range } = run;
-  for (let round = 0; round < MAX_ROUNDS; round++) {
+  for (let round = 0; round < MAX_ATTEMPTS; round++) {
     await resolveRangeLocks(run, operation);
     // Split at the bounds, so that adjacent keys stay available.
     if (round === 0) await splitAt(run, [range.start, range.end], operation);
     try {
       let preparedCount = 0;
-      const report = (regions: number): void => {
+      const reportProgress = (regions: number): void => {
         preparedCount += regions;
         run.onProgress?.(attachToJsonDeep({ step: "close", regions: preparedCount, cursor: undefined }));
       };
-      report(0);
+      reportProgress(0);
       await enterFlashbackState(run, await oracle.timestamp(operation), operation);
       // The lock check must see every existing lock, but as a read it skips locks whose min_commit_ts exceeds
       // its timestamp. min_commit_ts can be the latest TSO timestamp plus 1, so discard one timestamp first.
       await oracle.timestamp(operation);
       const currentTs = await oracle.timestamp(operation);
       await enterFlashbackState(run, currentTs, operation);
-      if (!await hasWriteLocks({ ...run, onDone: report }, currentTs - 1n as Timestamp, operation)) {
+      if (!await hasWriteLocks({ ...run, onDone: reportProgress }, currentTs - 1n as Timestamp, operation)) {
         return await prewrite(run, operation);
       }
     } catch (error) {
@@ -239,14 +239,14 @@ async function prepareWithoutLocks(run: FlashbackRun, operation: Operation): Pro
   }
   throw new TikvError(
     "region-unavailable",
-    `Transactions were committing in the range in all ${MAX_ROUNDS} attempts; stop its writers`,
+    `Transactions were committing in the range in all ${MAX_ATTEMPTS} attempts; stop its writers`,
   );
 }
 
 /** Runs the flashback's prewrite on the prepared regions, and returns its timestamps. */
 async function prewrite(run: FlashbackRun, operation: Operation): Promise<PreparedFlashback> {
   const { to, session: { oracle } } = run;
-  for (let round = 0; round < MAX_ROUNDS; round++) {
+  for (let round = 0; round < MAX_ATTEMPTS; round++) {
     const startTs = await oracle.timestamp(operation);
     if (!await prewriteRegions(run, { to, startTs }, operation)) continue;
     const commitTs = await oracle.timestamp(operation);
@@ -264,7 +264,7 @@ async function prewrite(run: FlashbackRun, operation: Operation): Promise<Prepar
       throw error;
     }
   }
-  throw new TikvError("region-unavailable", `Responses were lost ${MAX_ROUNDS} times in a row`);
+  throw new TikvError("region-unavailable", `Responses were lost ${MAX_ATTEMPTS} times in a row`);
 }
 
 /** Force-resolves the transactions that have locks in the range. */
@@ -325,15 +325,15 @@ async function restore(
   prepared: PreparedFlashback,
   operation: Operation,
 ): Promise<number> {
-  const cursor = cursorOf(run, prepared);
+  const cursor = serializeCheckpoint(run, prepared);
   let regions = 0;
-  const report = (delta: number): void => {
+  const reportProgress = (delta: number): void => {
     regions += delta;
     run.onProgress?.(attachToJsonDeep({ step: "restore", regions, cursor }));
   };
   try {
-    report(0);
-    await restoreRegions({ ...run, onDone: report }, prepared, operation);
+    reportProgress(0);
+    await restoreRegions({ ...run, onDone: reportProgress }, prepared, operation);
   } catch (error) {
     const detail = error instanceof Error ? error.message : String(error);
     const isCancelled = error instanceof FlashbackCancelledError;
@@ -363,7 +363,7 @@ async function releaseBarrier({ barriers }: FlashbackRun, gcBarrier: BarrierRef)
 
 type FlashbackScope = Pick<FlashbackRun, "scopeId" | "range" | "to">;
 
-function cursorOf(
+function serializeCheckpoint(
   { scopeId, range, to }: FlashbackScope,
   { id, startTs, commitTs }: FlashbackCheckpoint,
 ): string {
@@ -375,16 +375,18 @@ function cursorOf(
   return encodeCursor({ range, isReverse: false }, body);
 }
 
-function readCursor({ scopeId, range, to }: FlashbackScope, cursor: string): FlashbackCheckpoint {
+function parseCheckpoint({ scopeId, range, to }: FlashbackScope, cursor: string): FlashbackCheckpoint {
   const body = decodeCursor({ range, isReverse: false }, cursor);
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
   if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== scopeHash(scopeId)) {
     throw new RangeError('Invalid "cursor": not from a flashback in this cluster and keyspace');
   }
   const timestampAt = (index: number): Timestamp => view.getBigUint64(8 * index) as Timestamp;
-  const cursorTo = timestampAt(1);
-  if (cursorTo !== to) {
-    throw new RangeError(`Invalid "cursor": it belongs to a flashback to ${cursorTo}, expected one to ${to}`);
+  const cursorTargetTs = timestampAt(1);
+  if (cursorTargetTs !== to) {
+    throw new RangeError(
+      `Invalid "cursor": it belongs to a flashback to ${cursorTargetTs}, expected one to ${to}`,
+    );
   }
   return { to, id: timestampAt(2), startTs: timestampAt(3), commitTs: timestampAt(4) };
 }
@@ -396,7 +398,7 @@ function scopeHash(scopeId: string): bigint {
 /**
  * The attempt limit for entering the flashback state, and for the prewrite. Each attempt uses new timestamps.
  */
-const MAX_ROUNDS = 16;
+const MAX_ATTEMPTS = 16;
 const CURSOR_BYTES = 40;
 /** Long enough for an operator to notice an unfinished flashback. */
 const BARRIER_TTL_MS = 24 * 3_600_000;

@@ -16,7 +16,7 @@ import { textErrorOf } from "../region/failure/response_error.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions } from "../types.ts";
 import type { TxnSession } from "../txn/session.ts";
-import { guardBackups } from "./backup_guard.ts";
+import { withBackupGuard } from "./backup_guard.ts";
 import type { RangeContext } from "./context.ts";
 
 /** Options of {@linkcode Ranges.unsafeDestroy}. */
@@ -73,13 +73,13 @@ export async function deleteRange(
 ): Promise<DeletedRange> {
   const { notifyOnly, ignoreBackups, concurrency = session.routing.concurrency } = DELETE_OPTIONS_SCHEMA
     .ofCall(options);
-  const range = boundedRange(input, "delete");
+  const range = requireBoundedRange(input, "delete");
   const start = longCallOptions(session, { name: "ranges.delete", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const remove = (): Promise<number> =>
       deleteInRegions(session, { range, notifyOnly, concurrency }, operation);
     const removal = { session, backups, range, ignoreBackups, operation };
-    return attachToJsonDeep({ regions: await (notifyOnly ? remove() : guardBackups(removal, remove)) });
+    return attachToJsonDeep({ regions: await (notifyOnly ? remove() : withBackupGuard(removal, remove)) });
   });
 }
 
@@ -90,11 +90,11 @@ export async function destroyRange(
   options: DestroyRangeOptions = {},
 ): Promise<DestroyedRange> {
   const { ignoreBackups, concurrency = session.routing.concurrency } = DESTROY_OPTIONS_SCHEMA.ofCall(options);
-  const range = boundedRange(input, "destroy");
+  const range = requireBoundedRange(input, "destroy");
   const start = longCallOptions(session, { name: "ranges.destroy", options, defaults });
   return await runOperation(session, start, async (operation) => {
     if (isEmptyRange(range)) return attachToJsonDeep({ stores: 0, regions: 0 });
-    const count = await guardBackups(
+    const count = await withBackupGuard(
       { session, backups, range, ignoreBackups, operation },
       () => destroyOnAllStores({ session, stores }, { range, concurrency }, operation),
     );
@@ -114,7 +114,7 @@ async function destroyOnAllStores(
     throw error;
   });
   const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
-  const uncertainties: UndeterminedReason[] = [];
+  const undeterminedStates: UndeterminedReason[] = [];
   await runShards(targetStores, async (store, child) => {
     try {
       await destroyOnStore(store, { stores, range }, child);
@@ -123,13 +123,13 @@ async function destroyOnAllStores(
       child.deadline.throwIfExpired("destroy a range");
       // Continue, so that the other stores still free their space.
       failures.push({ store, error });
-      if (child.uncertainty !== undefined) uncertainties.push(child.uncertainty);
+      if (child.uncertainty !== undefined) undeterminedStates.push(child.uncertainty);
     }
     return undefined;
   }, { operation, concurrency });
   // `runShards` clears the undetermined state of tasks that do not throw, so restore it.
-  for (const state of uncertainties) operation.markUndetermined(state);
-  if (failures.length > 0) throw failureOf(failures, targetStores.length);
+  for (const state of undeterminedStates) operation.markUndetermined(state);
+  if (failures.length > 0) throw aggregateError(failures, targetStores.length);
   return targetStores.length;
 }
 
@@ -149,13 +149,13 @@ async function destroyOnStore(
   if (errorText !== undefined) throw serverError(command.name, errorText);
 }
 
-function failureOf(
+function aggregateError(
   failures: readonly { readonly store: PlanStore; readonly error: unknown }[],
   stores: number,
 ): unknown {
-  const [first] = failures;
-  if (!failures.every(({ error }) => TikvError.is(error))) return first?.error;
-  const cause = first?.error as TikvError;
+  const [firstFailure] = failures;
+  if (!failures.every(({ error }) => TikvError.is(error))) return firstFailure?.error;
+  const cause = firstFailure?.error as TikvError;
   const details = failures.map(({ store, error }) => `store ${store.id}: ${(error as TikvError).message}`);
   const message = `Cannot destroy the range on ${failures.length} of ${stores} stores, ` +
     `so repeat the call: ${details.join("; ")}`;
@@ -203,7 +203,10 @@ async function deleteInRegions(
  * in `src/server/service/kv.rs`). In a keyspace the prefix would supply the bounds, but they are still
  * required because the operation is irreversible.
  */
-export function boundedRange(input: RangeInput, action: "delete" | "destroy" | "flash back"): KeyRange {
+export function requireBoundedRange(
+  input: RangeInput,
+  action: "delete" | "destroy" | "flash back",
+): KeyRange {
   const range = toRange(input);
   const missingBound = range.start.length === 0 ? "start" : range.end.length === 0 ? "end" : undefined;
   if (missingBound === undefined) return range;

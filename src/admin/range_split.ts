@@ -179,7 +179,7 @@ async function scatterRegions(
   ids: readonly RegionId[],
   operation: Operation,
 ): Promise<RegionId[]> {
-  const failed = new Set<RegionId>();
+  const failedIds = new Set<RegionId>();
   for (let offset = 0; offset < ids.length; offset += PAGE_REGIONS) {
     const page = ids.slice(offset, offset + PAGE_REGIONS);
     const { failedRegionIds } = await runPdSubOperation(
@@ -187,14 +187,14 @@ async function scatterRegions(
       STEP_TIMEOUT_MS,
       (call) => context.meta.scatterRegions(page, call),
     );
-    for (const id of failedRegionIds) failed.add(id as RegionId);
+    for (const id of failedRegionIds) failedIds.add(id as RegionId);
   }
-  const operatorOf = (id: RegionId): Promise<PdOperator | undefined> =>
+  const getOperator = (id: RegionId): Promise<PdOperator | undefined> =>
     runPdSubOperation(operation, STEP_TIMEOUT_MS, (call) => context.meta.operator(id, call));
   for (const id of ids) {
-    if (!failed.has(id)) await waitForScatter(operatorOf, id, operation);
+    if (!failedIds.has(id)) await waitForScatter(getOperator, id, operation);
   }
-  return [...failed];
+  return [...failedIds];
 }
 
 /**
@@ -245,7 +245,7 @@ async function sampleEntries(
 ): Promise<readonly Segment[]> {
   let segments: readonly Segment[] = [];
   let remainingRange = range;
-  for (let sampleStep = 1;; sampleStep = Math.min(2 * sampleStep, MAX_STEP)) {
+  for (let sampleStep = 1;; sampleStep = Math.min(2 * sampleStep, MAX_SAMPLE_STEP)) {
     const samples: Segment[] = [];
     for await (const page of read(remainingRange, { sampleStep, limit: SAMPLES_PER_SCAN })) {
       for (const [index, entry] of page.entries()) {
@@ -256,21 +256,21 @@ async function sampleEntries(
     }
     segments = [...segments, ...samples];
     while (segments.length > MAX_SEGMENTS) segments = mergePairs(segments);
-    const last = samples.at(-1);
-    if (last === undefined || samples.length < SAMPLES_PER_SCAN) return segments;
-    remainingRange = { start: keyAfter(last.key), end: remainingRange.end };
+    const lastSample = samples.at(-1);
+    if (lastSample === undefined || samples.length < SAMPLES_PER_SCAN) return segments;
+    remainingRange = { start: keyAfter(lastSample.key), end: remainingRange.end };
   }
 }
 
 /** Halves the number of segments by merging adjacent pairs. */
 function mergePairs(segments: readonly Segment[]): Segment[] {
-  const joined: Segment[] = [];
+  const mergedSegments: Segment[] = [];
   for (let offset = 0; offset < segments.length; offset += 2) {
     const [first, second] = [segments[offset], segments[offset + 1]];
     if (first === undefined) break;
-    joined.push({ key: first.key, weight: first.weight + (second?.weight ?? 0) });
+    mergedSegments.push({ key: first.key, weight: first.weight + (second?.weight ?? 0) });
   }
-  return joined;
+  return mergedSegments;
 }
 
 /** Returns split keys for `regionCount` subranges of similar weight; fewer if there are too few segments. */
@@ -306,7 +306,7 @@ function splitKeysByWeight(segments: readonly Segment[], maxWeight: number): Uin
 
 const SAMPLES_PER_SCAN = 1_024;
 /** The largest sampling step: TiKV scans this many entries for each one that it returns. */
-const MAX_STEP = 64;
+const MAX_SAMPLE_STEP = 64;
 const MAX_SEGMENTS = 1_024;
 
 /** A sanity limit: a store leads tens of thousands of regions. */

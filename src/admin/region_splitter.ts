@@ -29,21 +29,21 @@ export function createRegionSplitter({ pd: { core, meta }, regions }: {
         const region = regions.peek(key);
         if (region !== undefined) regions.invalidate(region, "epoch-not-match");
       }
-      const operatorOf = (id: RegionId) => run("pd.operator", options(), (call) => meta.operator(id, call));
-      for (const id of regionIds) await waitForScatter(operatorOf, id as RegionId, operation);
+      const getOperator = (id: RegionId) => run("pd.operator", options(), (call) => meta.operator(id, call));
+      for (const id of regionIds) await waitForScatter(getOperator, id as RegionId, operation);
     },
   };
 }
 
 /** Waits for a region's scatter operator to finish. PD times out slow operators. */
 export async function waitForScatter(
-  operatorOf: (id: RegionId) => Promise<PdOperator | undefined>,
+  getOperator: (id: RegionId) => Promise<PdOperator | undefined>,
   id: RegionId,
   operation: Operation,
 ): Promise<void> {
   for (;;) {
     operation.deadline.throwIfExpired("wait for regions to be scattered");
-    const operator = await operatorOf(id);
+    const operator = await getOperator(id);
     if (operator?.description !== "scatter-region" || operator.status !== "running") return;
     const cause = new TikvError("timeout", `Region ${id} is still being moved`);
     await operation.backoffs.wait("regionMiss", cause, { regionId: id });

@@ -33,32 +33,32 @@ export async function splitOnStores(
   const { meta, regions } = routing;
   const ids: RegionId[] = [];
   for (let offset = 0; offset < keys.length; offset += KEYS_PER_PAGE) {
-    let remaining = keys.slice(offset, offset + KEYS_PER_PAGE);
+    let remainingKeys = keys.slice(offset, offset + KEYS_PER_PAGE);
     const child = operation.fork({ deadline: operation.deadline.within(STEP_TIMEOUT_MS) });
     for (let round = 0;; round++) {
-      const [first, last] = [remaining[0], remaining.at(-1)];
-      if (first === undefined || last === undefined) break;
-      const range = { start: first, end: keyAfter(last) };
+      const [firstKey, lastKey] = [remainingKeys[0], remainingKeys.at(-1)];
+      if (firstKey === undefined || lastKey === undefined) break;
+      const range = { start: firstKey, end: keyAfter(lastKey) };
       const pdRegions = await meta.scanRegions(range, 0, { operation: child, deadline: child.deadline });
       const idsByStartKey = new KeyMap(pdRegions.map(({ start, id }) => [start, id]));
-      for (const key of remaining) {
+      for (const key of remainingKeys) {
         const id = idsByStartKey.get(key);
         if (id !== undefined) ids.push(id);
-        const cached = regions.peek(key);
-        if (cached !== undefined && equalBytes(cached.start, key) !== (id !== undefined)) {
-          regions.invalidate(cached, "epoch-not-match");
+        const cachedRegion = regions.peek(key);
+        if (cachedRegion !== undefined && equalBytes(cachedRegion.start, key) !== (id !== undefined)) {
+          regions.invalidate(cachedRegion, "epoch-not-match");
         }
       }
-      remaining = remaining.filter((key) => !idsByStartKey.has(key));
-      if (remaining.length === 0) break;
+      remainingKeys = remainingKeys.filter((key) => !idsByStartKey.has(key));
+      if (remainingKeys.length === 0) break;
       if (round > 0) {
         const cause = new TikvError(
           "region-unavailable",
-          `PD has not yet seen the split at ${remaining.length} keys`,
+          `PD has not yet seen the split at ${remainingKeys.length} keys`,
         );
         await child.backoffs.wait("regionScheduling", cause);
       }
-      await sendSplits(routing, remaining, child);
+      await sendSplits(routing, remainingKeys, child);
     }
   }
   return ids;

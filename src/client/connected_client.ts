@@ -86,7 +86,11 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   async gc(target: Timestamp | GcRetention, options?: GcOptions): Promise<GcResult> {
-    return await collectGarbage({ ...this.#adminContext(), spaceOf: this.#layers.gcSpace }, target, options);
+    return await collectGarbage(
+      { ...this.#adminContext(), openScanner: this.#layers.gcScanner },
+      target,
+      options,
+    );
   }
 
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O> {

@@ -2,9 +2,9 @@
 // Adds the full client's features to the core layers: the public PD client, GC, change feeds, resource
 // control and pipelined transactions.
 
-import { type BackupRegistry, internalRegistry } from "../admin/backup_registry.ts";
+import { type BackupRegistry, createInternalRegistry } from "../admin/backup_registry.ts";
 import { GcBarriers } from "../admin/gc/barriers.ts";
-import { type GcSpace, gcSpaceOf } from "../admin/gc/collect.ts";
+import { createLockScanner, type LockScanner } from "../admin/gc/collect.ts";
 import { createSafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { splitOnStores } from "../admin/store_split.ts";
 import type { TxnLayers } from "../admin/txn_layers.ts";
@@ -41,7 +41,7 @@ export interface ClientLayers extends CoreLayers {
   /** The state shared by change feeds, created on first use. */
   readonly feeds: (mode: "raw" | "txn") => Promise<FeedDependencies>;
   /** Returns the key ranges to which a GC state applies. */
-  readonly gcSpace: (state: PdGcState) => GcSpace;
+  readonly gcScanner: (state: PdGcState) => LockScanner;
   /** The keyspace prefix of stored transactional keys. */
   readonly txnKeyPrefix: () => Uint8Array;
 }
@@ -65,10 +65,10 @@ export async function assemble(options: AssembleOptions, deadline: Deadline): Pr
       const mode = core.guard.mode === "txn" ? "txn" : "raw";
       return pdClients[mode] ??= createPdClient(core, mode);
     },
-    backups: () => internalRegistry(core.layersFor("txn").pd.core),
+    backups: () => createInternalRegistry(core.layersFor("txn").pd.core),
     feeds: createFeedFactory(core),
     txnKeyPrefix: () => createKeyCodec(settings, core.keyspace, "txn").encodeKey(EMPTY),
-    gcSpace: (state) => createGcSpace(core, state),
+    gcScanner: (state) => openGcScanner(core, state),
   };
 }
 
@@ -127,12 +127,12 @@ function createFeedFactory(core: CoreLayers): ClientLayers["feeds"] {
   };
 }
 
-function createGcSpace(core: CoreLayers, state: PdGcState): GcSpace {
+function openGcScanner(core: CoreLayers, state: PdGcState): LockScanner {
   const { locks, locksOf } = core.txn();
   const { pd: { core: { conn, features } }, routing } = core.layersFor("txn");
-  return gcSpaceOf({
+  return createLockScanner({
     hasKeyspace: core.keyspace !== undefined,
-    clientSpace: { routing, locks },
+    clientDeps: { routing, locks },
     open: (keys) => {
       const keyspaceRouting = core.routingOf(keys, new PdMeta(conn, keys, features));
       return {

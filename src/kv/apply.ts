@@ -17,7 +17,7 @@ import {
   type KvRow,
   packU64,
   unpackU64,
-  versionstampOf,
+  versionstampBytes,
 } from "./row.ts";
 import type { MessageQueue } from "./queue.ts";
 import { decodeV8 } from "./v8_read.ts";
@@ -57,12 +57,12 @@ export async function applyWrites(
   batch: readonly QueuedWrite[],
   timestamp: () => Promise<Timestamp>,
 ): Promise<AppliedWrite[]> {
-  const [first, ...otherWrites] = batch;
-  if (first === undefined) return [];
-  const { store } = first;
+  const [firstWrite, ...otherWrites] = batch;
+  if (firstWrite === undefined) return [];
+  const { store } = firstWrite;
   const entries = store.entries.in(txn);
-  const isInsert = otherWrites.length === 0 && !first.hasTriedInsert && isPureInsert(first.write);
-  first.hasTriedInsert = true;
+  const isInsert = otherWrites.length === 0 && !firstWrite.hasTriedInsert && isPureInsert(firstWrite.write);
+  firstWrite.hasTriedInsert = true;
   const readOps = batch.flatMap(({ write }) => [...write.checks, ...write.mutations.filter(isAtomicOp)]);
   const readKeys = new KeyMap(readOps.map(({ key }) => [key, store.storedKey(key)]));
   // Each write needs a distinct versionstamp. All versionstamps are between startTs and commitTs, so they
@@ -79,7 +79,7 @@ export async function applyWrites(
     const versionstamp = versionstamps[i] as Timestamp;
     if (!write.checks.every((check) => checkPasses(check, rows.get(check.key)))) return {};
     try {
-      for (const [key, change] of changesOf(write.mutations, { rows, versionstamp })) {
+      for (const [key, change] of computeUpdates(write.mutations, { rows, versionstamp })) {
         changes.set(key, change);
         rows.set(key, change.expiry?.ttlMs === 0 ? undefined : change.row);
       }
@@ -112,10 +112,10 @@ function isPureInsert({ checks, mutations }: AtomicWrite): boolean {
 
 function checkPasses({ versionstamp }: Check, row: KvRow | undefined): boolean {
   if (row === undefined || versionstamp === undefined) return row === versionstamp;
-  return equalBytes(versionstampOf(row.versionstamp), versionstamp);
+  return equalBytes(versionstampBytes(row.versionstamp), versionstamp);
 }
 
-function changesOf(
+function computeUpdates(
   mutations: readonly Mutation[],
   { rows, versionstamp }: { readonly rows: KeyMap<KvRow | undefined>; readonly versionstamp: bigint },
 ): KeyMap<RowUpdate> {
@@ -130,8 +130,8 @@ function changesOf(
         expiry,
       });
     } else {
-      const current = changes.has(key) ? changes.get(key)?.row : rows.get(key);
-      changes.set(key, { row: { ...applyAtomicOp(current, mutation), versionstamp } });
+      const currentValue = changes.has(key) ? changes.get(key)?.row : rows.get(key);
+      changes.set(key, { row: { ...applyAtomicOp(currentValue, mutation), versionstamp } });
     }
   }
   return changes;
@@ -152,19 +152,19 @@ function versionstampedKey(key: Uint8Array, versionstamp: bigint): Uint8Array {
 }
 
 /** Applies a sum, min or max mutation. For a missing key the result is the operand. */
-export function applyAtomicOp(current: KvData | undefined, atomicOp: AtomicOp): KvData {
+export function applyAtomicOp(currentValue: KvData | undefined, atomicOp: AtomicOp): KvData {
   const { type, value } = atomicOp;
-  if (type === "sum" && value.encoding === ENCODING.v8) return sumV8(current, atomicOp);
+  if (type === "sum" && value.encoding === ENCODING.v8) return sumV8(currentValue, atomicOp);
   if (value.encoding !== ENCODING.u64) throw typeMismatchError(type, "with an operand that is not a KvU64");
   const operand = unpackU64(value.data);
-  if (current === undefined) return packU64(operand);
-  if (current.encoding !== ENCODING.u64) throw typeMismatchError(type, "on a value that is not a KvU64");
-  const previous = unpackU64(current.data);
+  if (currentValue === undefined) return packU64(operand);
+  if (currentValue.encoding !== ENCODING.u64) throw typeMismatchError(type, "on a value that is not a KvU64");
+  const previous = unpackU64(currentValue.data);
   if (type === "sum") return packU64(BigInt.asUintN(64, previous + operand));
   return packU64((type === "min") === (operand < previous) ? operand : previous);
 }
 
-function sumV8(current: KvData | undefined, { value, min, max, isClamped }: AtomicOp): KvData {
+function sumV8(currentValue: KvData | undefined, { value, min, max, isClamped }: AtomicOp): KvData {
   const operand = decodeNumeric(value);
   const bounds = [min, max].map((data) =>
     data === undefined || data.length === 0 ? undefined : decodeNumeric({ encoding: ENCODING.v8, data })
@@ -172,14 +172,14 @@ function sumV8(current: KvData | undefined, { value, min, max, isClamped }: Atom
   if (bounds.some((bound) => bound !== undefined && typeof bound !== typeof operand)) {
     throw typeMismatchError("sum", "with bounds of another type than the operand");
   }
-  if (current === undefined) return packNumeric(operand);
-  if (current.encoding === ENCODING.u64) {
-    const isPlain = typeof operand === "bigint" && BigInt.asUintN(64, operand) === operand &&
+  if (currentValue === undefined) return packNumeric(operand);
+  if (currentValue.encoding === ENCODING.u64) {
+    const isPlainU64 = typeof operand === "bigint" && BigInt.asUintN(64, operand) === operand &&
       bounds.every((bound) => bound === undefined);
-    if (!isPlain) throw typeMismatchError("sum", "on a KvU64 with a number or with bounds");
-    return packU64(BigInt.asUintN(64, unpackU64(current.data) + operand));
+    if (!isPlainU64) throw typeMismatchError("sum", "on a KvU64 with a number or with bounds");
+    return packU64(BigInt.asUintN(64, unpackU64(currentValue.data) + operand));
   }
-  const previous = decodeNumeric(current);
+  const previous = decodeNumeric(currentValue);
   let sum: number | bigint;
   if (typeof previous === "bigint" && typeof operand === "bigint") sum = previous + operand;
   else if (typeof previous === "number" && typeof operand === "number") sum = previous + operand;

@@ -5,7 +5,7 @@ import { getInternals } from "../client/internals.ts";
 import { decodeExpiring } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
 import { Sleeper } from "../async/time/pause.ts";
-import { type KvRow, ROW } from "./row.ts";
+import { type KvRow, ROW_CODEC } from "./row.ts";
 import type { KvStore } from "./store.ts";
 import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";
 import { kindOf } from "../errors.ts";
@@ -77,12 +77,12 @@ async function readState(
   const nowMs = physicalMsOf(snapshot.ts);
   let ttlMs = Infinity;
   const state = keys.map((key) => {
-    const stored = values.get(store.storedKey(key));
-    if (stored === undefined) return undefined;
-    const { value, expiresAtMs } = decodeExpiring(stored);
+    const storedValue = values.get(store.storedKey(key));
+    if (storedValue === undefined) return undefined;
+    const { value, expiresAtMs } = decodeExpiring(storedValue);
     if (expiresAtMs <= nowMs) return undefined;
     ttlMs = Math.min(ttlMs, expiresAtMs - nowMs);
-    return ROW.decode(value);
+    return ROW_CODEC.decode(value);
   });
   return { state, ttlMs };
 }

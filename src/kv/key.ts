@@ -7,7 +7,7 @@ import type { KvKey } from "./types.ts";
 /** Encodes a key with the order-preserving tuple encoding. */
 export function packKey(key: KvKey): Uint8Array {
   if (!Array.isArray(key)) throw new TypeError(`Key must be an array: received ${describeType(key)}`);
-  return TUPLE.encode(Array.from(key, itemOf));
+  return TUPLE_CODEC.encode(Array.from(key, toTupleItem));
 }
 
 /** Like {@linkcode packKey}, but rejects the empty key. */
@@ -18,10 +18,10 @@ export function packEntryKey(key: KvKey): Uint8Array {
 }
 
 export function unpackKey(packed: Uint8Array): KvKey {
-  return TUPLE.decode(packed) as KvKey;
+  return TUPLE_CODEC.decode(packed) as KvKey;
 }
 
-function itemOf(part: unknown): TupleItem {
+function toTupleItem(part: unknown): TupleItem {
   if (typeof part === "string") return part.toWellFormed();
   if (typeof part === "number" || typeof part === "boolean") return part;
   if (ArrayBuffer.isView(part)) return new Uint8Array(part.buffer, part.byteOffset, part.byteLength);
@@ -36,5 +36,5 @@ function itemOf(part: unknown): TupleItem {
   );
 }
 
-const TUPLE = tuple();
+const TUPLE_CODEC = tuple();
 const BIGINT_BOUND = 1n << 255n * 8n;

@@ -148,7 +148,7 @@ class Database implements Kv {
           const { done, value } = await states.next();
           if (abortController.signal.aborted) return;
           if (done === true) controller.close();
-          else controller.enqueue(this.#entriesOf<T>(packed, value));
+          else controller.enqueue(this.#toEntries<T>(packed, value));
         } catch (error) {
           abortController.abort();
           throw error;
@@ -189,7 +189,7 @@ class Database implements Kv {
     const rows = packed.length <= 1
       ? await Promise.all(packed.map((key) => store.get(key)))
       : await (await store.view(consistency === "eventual" ? EVENTUAL_STALENESS_MS : 0)).get(packed);
-    return this.#entriesOf<T>(packed, rows);
+    return this.#toEntries<T>(packed, rows);
   }
 
   #assertOpen(): void {
@@ -197,16 +197,16 @@ class Database implements Kv {
     throw new (nativeClasses().errors?.BadResource ?? Error)("The KV database is closed");
   }
 
-  #entriesOf<T extends readonly unknown[]>(
+  #toEntries<T extends readonly unknown[]>(
     keys: readonly Uint8Array[],
     rows: KvState,
   ): { [K in keyof T]: KvEntryMaybe<T[K]> } {
     // `keys` has the length of `T`.
-    return keys.map((key, i) => entryOf(unpackKey(key), rows[i])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
+    return keys.map((key, i) => toEntry(unpackKey(key), rows[i])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
   }
 }
 
-function entryOf<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
+function toEntry<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
   if (row === undefined) return { key, value: null, versionstamp: null };
   return { key, value: unpackValue(row) as T, versionstamp: formatVersionstamp(row.versionstamp) };
 }

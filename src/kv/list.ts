@@ -16,7 +16,7 @@ import { keyAfter } from "../bytes/key_range.ts";
 export class EntryList<T> implements KvListIterator<T> {
   readonly #store: KvStore;
   readonly #assertOpen: () => void;
-  readonly #selection: () => ListRange;
+  readonly #getRange: () => ListRange;
   readonly #batchSize: number;
   readonly #isReverse: boolean;
   readonly #firstCursor: string | undefined;
@@ -44,10 +44,10 @@ export class EntryList<T> implements KvListIterator<T> {
     // Keys are copied immediately, but as in Deno, an invalid key is reported by `next()`.
     try {
       checkConsistency(consistency);
-      const selection = toListRange(selector);
-      this.#selection = () => selection;
+      const listRange = toListRange(selector);
+      this.#getRange = () => listRange;
     } catch (error) {
-      this.#selection = () => {
+      this.#getRange = () => {
         throw error;
       };
     }
@@ -57,7 +57,7 @@ export class EntryList<T> implements KvListIterator<T> {
     if (this.#isExhausted) return "";
     const cursor = this.#lastKey === undefined
       ? this.#firstCursor
-      : cursorOf(this.#selection(), this.#lastKey);
+      : encodeCursor(this.#getRange(), this.#lastKey);
     if (cursor === undefined) throw new Error("The cursor is not available before the first iteration");
     return cursor;
   }
@@ -96,9 +96,11 @@ export class EntryList<T> implements KvListIterator<T> {
 
   async #load(): Promise<void> {
     this.#assertOpen();
-    const [selection, reverse, cursor] = [this.#selection(), this.#isReverse, this.#firstCursor];
-    const lastKey = this.#lastKey ?? (cursor === undefined ? undefined : keyOfCursor(selection, cursor));
-    const { start, end } = lastKey === undefined ? selection : remainderOf(selection, lastKey, { reverse });
+    const [listRange, reverse, cursor] = [this.#getRange(), this.#isReverse, this.#firstCursor];
+    const lastKey = this.#lastKey ?? (cursor === undefined ? undefined : decodeCursor(listRange, cursor));
+    const { start, end } = lastKey === undefined
+      ? listRange
+      : remainingRange(listRange, lastKey, { reverse });
     checkRead([{ start, end, limit: this.#batchSize }]);
     const limit = Math.min(this.#remaining, this.#batchSize);
     this.#batch = await this.#read({ start, end, limit, reverse });
@@ -160,8 +162,8 @@ function toListRange(selector: SelectorFields): ListRange {
   if (selector.prefix === undefined) {
     const [start, end] = [packKey(selector.start as KvKey), packKey(selector.end as KvKey)];
     if (compareBytes(start, end) > 0) return { start, end: start, commonPrefix: start };
-    const differsAt = start.findIndex((byte, i) => byte !== end[i]);
-    return { start, end, commonPrefix: differsAt < 0 ? start : start.subarray(0, differsAt) };
+    const mismatchIndex = start.findIndex((byte, i) => byte !== end[i]);
+    return { start, end, commonPrefix: mismatchIndex < 0 ? start : start.subarray(0, mismatchIndex) };
   }
   const commonPrefix = packKey(selector.prefix);
   const boundOf = (name: "start" | "end", boundaryByte: number): Uint8Array => {
@@ -176,16 +178,16 @@ function toListRange(selector: SelectorFields): ListRange {
 
 /**
  * Returns a cursor in Deno's format: the key without the common prefix, in base64url. Cursors of earlier
- * releases hold the full key, so `keyOfCursor()` accepts both forms. The full key is used if the suffix is
+ * releases hold the full key, so `decodeCursor()` accepts both forms. The full key is used if the suffix is
  * empty or could be mistaken for a full key.
  */
-export function cursorOf(selection: ListRange, key: Uint8Array): string {
-  const suffix = key.subarray(selection.commonPrefix.length);
-  const bytes = suffix.length === 0 || isKeyOf(selection, suffix) ? key : suffix;
+export function encodeCursor(listRange: ListRange, key: Uint8Array): string {
+  const suffix = key.subarray(listRange.commonPrefix.length);
+  const bytes = suffix.length === 0 || isKeyInRange(listRange, suffix) ? key : suffix;
   return btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_");
 }
 
-function keyOfCursor(selection: ListRange, cursor: string): Uint8Array {
+function decodeCursor(listRange: ListRange, cursor: string): Uint8Array {
   let bytes: Uint8Array;
   try {
     bytes = Uint8Array.from(
@@ -195,25 +197,25 @@ function keyOfCursor(selection: ListRange, cursor: string): Uint8Array {
   } catch (cause) {
     throw new TypeError("Invalid cursor: expected the cursor of an earlier list", { cause });
   }
-  return isKeyOf(selection, bytes) ? bytes : concatBytes(selection.commonPrefix, bytes);
+  return isKeyInRange(listRange, bytes) ? bytes : concatBytes(listRange.commonPrefix, bytes);
 }
 
 /** Returns the rest of the range after `key`, in scan direction. */
-function remainderOf(
-  selection: ListRange,
+function remainingRange(
+  listRange: ListRange,
   key: Uint8Array,
   { reverse }: { reverse: boolean },
 ): ListRange {
-  const remainder = reverse ? { ...selection, end: key } : { ...selection, start: keyAfter(key) };
+  const remainder = reverse ? { ...listRange, end: key } : { ...listRange, start: keyAfter(key) };
   if (
-    compareBytes(remainder.start, selection.start) >= 0 && compareBytes(remainder.end, selection.end) <= 0
+    compareBytes(remainder.start, listRange.start) >= 0 && compareBytes(remainder.end, listRange.end) <= 0
   ) {
     return remainder;
   }
   throw new TypeError("Cursor is out of bounds: it belongs to a list with another selector");
 }
 
-function isKeyOf({ start, end }: ListRange, bytes: Uint8Array): boolean {
+function isKeyInRange({ start, end }: ListRange, bytes: Uint8Array): boolean {
   if (compareBytes(bytes, start) < 0 || compareBytes(bytes, end) >= 0) return false;
   try {
     unpackKey(bytes);

@@ -16,7 +16,7 @@ import { physicalMsOf, type Timestamp } from "../types.ts";
 import type { Message } from "./request.ts";
 import { ENCODING, type KvEntries } from "./row.ts";
 
-export interface QueueOwner {
+export interface QueueStore {
   readonly client: Client;
   readonly entries: KvEntries;
   readonly local: { publish(topics: readonly string[], versionstamp: Timestamp): void };
@@ -48,7 +48,7 @@ export interface Lease {
 }
 
 /** The result of a poll. Times are TSO physical times. */
-export interface Poll {
+export interface PollResult {
   readonly leases: readonly Lease[];
   readonly nowMs: number;
   /** The due time of the first message in the scanned range; `Infinity` if there is none. */
@@ -62,10 +62,10 @@ export interface Poll {
 export type LeaseAction = "renew" | "ack" | "fail" | "release";
 
 export class MessageQueue {
-  readonly #store: QueueOwner;
+  readonly #store: QueueStore;
   readonly #prefix: Uint8Array;
 
-  constructor(store: QueueOwner, prefix: Uint8Array) {
+  constructor(store: QueueStore, prefix: Uint8Array) {
     this.#store = store;
     this.#prefix = concatBytes(utf8Encode("queue/"), prefix);
   }
@@ -73,7 +73,7 @@ export class MessageQueue {
   /** Buffers messages in the transaction. */
   add(txn: Transaction, messages: readonly Message[], versionstamp: Timestamp): void {
     for (const [i, { delayMs, backoffMs = DEFAULT_BACKOFF_MS, ...message }] of messages.entries()) {
-      this.#viewOf(txn).put([timeAfter(versionstamp, delayMs), versionstamp, BigInt(i)], {
+      this.#messagesIn(txn).put([timeAfter(versionstamp, delayMs), versionstamp, BigInt(i)], {
         ...message,
         backoffMs,
       });
@@ -99,7 +99,7 @@ export class MessageQueue {
         const key = rows.find(({ value }) => value !== undefined)?.key.subarray(this.#prefix.length);
         yield {
           atMs: physicalMsOf(ts as Timestamp),
-          dueMs: key === undefined ? Infinity : Number(KEY.decode(key)[0]),
+          dueMs: key === undefined ? Infinity : Number(KEY_CODEC.decode(key)[0]),
         };
       }
     } finally {
@@ -117,11 +117,11 @@ export class MessageQueue {
       readonly lookaheadMs: number;
       readonly limit: number;
     },
-  ): Promise<Poll> {
-    let poll: Poll | undefined;
+  ): Promise<PollResult> {
+    let poll: PollResult | undefined;
     try {
       return await this.#store.client.transaction(async (txn) => {
-        const messages = this.#viewOf(txn);
+        const messages = this.#messagesIn(txn);
         const nowMs = physicalMsOf(txn.readTs);
         const start = [BigInt(Math.min(fromMs, nowMs))] as const;
         const end = lookaheadMs === Infinity ? undefined : [timeAfter(txn.readTs, lookaheadMs)] as const;
@@ -153,12 +153,12 @@ export class MessageQueue {
     const store = this.#store;
     const { message } = lease;
     const [waitMs, ...backoffMs] = message.backoffMs;
-    const undelivered = action === "fail" && waitMs === undefined ? message.keysIfUndelivered : [];
+    const undeliveredKeys = action === "fail" && waitMs === undefined ? message.keysIfUndelivered : [];
     // A poll can commit while the client closes. Its leases must be released, or they would count as failed attempts.
     const { draining = store.client } = getInternals(store.client);
     const client: WriteQueueClient = store.client.isClosed ? draining : store.client;
     const versionstamp = await client.transaction(async (txn) => {
-      const messages = this.#viewOf(txn);
+      const messages = this.#messagesIn(txn);
       const [key] = (await messages.batchGet(lease.keys)).keys();
       if (key === undefined) return txn.startTs;
       messages.delete(key);
@@ -170,7 +170,7 @@ export class MessageQueue {
       else if (action === "fail" && waitMs !== undefined) {
         messages.put(keyDueIn(waitMs), { ...message, backoffMs, isLeased: false });
       }
-      for (const undeliveredKey of undelivered) {
+      for (const undeliveredKey of undeliveredKeys) {
         store.entries.in(txn).put(undeliveredKey, {
           encoding: ENCODING.v8,
           data: message.payload,
@@ -180,11 +180,14 @@ export class MessageQueue {
       return txn.startTs;
     }, { mode: "optimistic", isolation: "snapshot" });
     if (action === "renew" || action === "ack") return;
-    store.local.publish([store.queueTopic, ...undelivered.map((key) => store.topicOf(key))], versionstamp);
+    store.local.publish(
+      [store.queueTopic, ...undeliveredKeys.map((key) => store.topicOf(key))],
+      versionstamp,
+    );
   }
 
-  #viewOf(txn: Transaction): Transaction<typeof KEY, typeof MESSAGE> {
-    return txn.sub(this.#prefix, { key: KEY, value: MESSAGE });
+  #messagesIn(txn: Transaction): Transaction<typeof KEY_CODEC, typeof MESSAGE_CODEC> {
+    return txn.sub(this.#prefix, { key: KEY_CODEC, value: MESSAGE_CODEC });
   }
 }
 
@@ -194,6 +197,6 @@ function timeAfter(ts: Timestamp, ms: number): bigint {
 
 /** The lease duration, which bounds how long a crashed listener delays redelivery. */
 export const LEASE_MS = 15_000;
-const KEY = tuple<MessageKey>();
-const MESSAGE = structured<StoredMessage>();
+const KEY_CODEC = tuple<MessageKey>();
+const MESSAGE_CODEC = structured<StoredMessage>();
 const DEFAULT_BACKOFF_MS = [100, 1_000, 5_000, 30_000, 60_000];

@@ -9,7 +9,7 @@ import type { Clock } from "../async/time/clock.ts";
 import { type ClientInternals, getInternals } from "../client/internals.ts";
 import { physicalMsOf } from "../types.ts";
 import { Sleeper } from "../async/time/pause.ts";
-import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
+import { type Lease, LEASE_MS, type LeaseAction, type PollResult } from "./queue.ts";
 import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";
 import { runFeed } from "./changes.ts";
 import type { KvStore } from "./store.ts";
@@ -25,7 +25,7 @@ export class QueueListener {
   readonly #pause: Sleeper;
   readonly #deliveries = new Set<Promise<void>>();
   readonly #pendingUpdates = new Set<Promise<void>>();
-  readonly #rescans = RESCANS.map((rescan) => ({ ...rescan, lastAt: -Infinity }));
+  readonly #rescans = RESCAN_SCHEDULES.map((rescan) => ({ ...rescan, lastAt: -Infinity }));
   #lowWatermarkMs = 0;
   /**
    * The due time of the next message. Also compared with change feed timestamps, because TSO time can jump
@@ -55,9 +55,9 @@ export class QueueListener {
       while (!this.#signal.aborted) await this.#pollAndDispatch();
     } finally {
       this.#abortController.abort();
-      const grace = new Sleeper(this.#clock);
-      void Promise.all(this.#deliveries).then(() => grace.wake());
-      await grace.wait(GRACE_MS);
+      const gracePeriod = new Sleeper(this.#clock);
+      void Promise.all(this.#deliveries).then(() => gracePeriod.wake());
+      await gracePeriod.wait(GRACE_PERIOD_MS);
       await Promise.all([feed, ...this.#pendingUpdates]);
     }
   }
@@ -113,7 +113,7 @@ export class QueueListener {
     } while (this.#hasFeed && this.#clock.now() < wakeAt && !this.#signal.aborted);
   }
 
-  async #poll(lookaheadMs: number): Promise<Poll | undefined> {
+  async #poll(lookaheadMs: number): Promise<PollResult | undefined> {
     let fromMs = this.#lowWatermarkMs;
     for (const rescan of this.#hasFeed ? [] : this.#rescans) {
       if (this.#clock.now() - rescan.lastAt < rescan.intervalMs) continue;
@@ -183,11 +183,14 @@ const LOCKED_BACKOFF_MS = 25;
 /** How long polling continues after the last message. */
 const IDLE_THRESHOLD_MS = 5_000;
 const FEED_STALL_MS = 10_000;
-const GRACE_MS = 1_000;
+const GRACE_PERIOD_MS = 1_000;
 /** The watermark trails each poll by this much, because nearly every transaction commits within this time. */
 const OVERLAP_MS = 1_000;
 /**
  * Rescan schedules: look back 60 s (3x the default write timeout) every 5 s, and scan everything every 10
  * min.
  */
-const RESCANS = [{ intervalMs: 5_000, lookbackMs: 60_000 }, { intervalMs: 600_000, lookbackMs: Infinity }];
+const RESCAN_SCHEDULES = [{ intervalMs: 5_000, lookbackMs: 60_000 }, {
+  intervalMs: 600_000,
+  lookbackMs: Infinity,
+}];

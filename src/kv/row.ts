@@ -19,7 +19,7 @@ export type { KvData, KvRow };
 
 export type KvEntries = Expiring<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
 
-export const ROW: Codec<KvRow> = {
+export const ROW_CODEC: Codec<KvRow> = {
   encode: ({ encoding, data, versionstamp }) =>
     concatBytes(Uint8Array.of(encoding), timestampBytes(versionstamp), data),
   decode: (bytes) => {
@@ -66,7 +66,7 @@ export function formatVersionstamp(versionstamp: bigint): string {
 }
 
 /** Returns the 10-byte form of a versionstamp. */
-export function versionstampOf(versionstamp: bigint): Uint8Array {
+export function versionstampBytes(versionstamp: bigint): Uint8Array {
   return parseHex(formatVersionstamp(versionstamp));
 }
 

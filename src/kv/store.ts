@@ -15,7 +15,7 @@ import { checkRead, checkWrite } from "./limits.ts";
 import { LocalState } from "./local.ts";
 import { MessageQueue } from "./queue.ts";
 import type { AtomicWrite, KeyedRow, ReadRange } from "./request.ts";
-import { type KvEntries, type KvRow, ROW } from "./row.ts";
+import { type KvEntries, type KvRow, ROW_CODEC } from "./row.ts";
 
 /** A reader bound to one snapshot. */
 export interface KvView {
@@ -36,7 +36,7 @@ export class KvStore {
   constructor(client: Client, prefix: KeyInput) {
     this.client = client;
     this.#prefix = copyBytes(toBytes(prefix));
-    this.entries = defineExpiring({ prefix: this.#prefix, key: bytes, value: ROW });
+    this.entries = defineExpiring({ prefix: this.#prefix, key: bytes, value: ROW_CODEC });
     this.queue = new MessageQueue(this, this.#prefix);
     this.local = LocalState.of(client);
     this.queueTopic = `${hex(this.#prefix)}/`;
@@ -74,7 +74,7 @@ export class KvStore {
   /** Reads ranges from one snapshot. */
   async read(ranges: readonly ReadRange[]): Promise<KeyedRow[][]> {
     const [firstRange] = ranges;
-    if (firstRange === undefined || ranges.length > 1 || !isPoint(firstRange)) {
+    if (firstRange === undefined || ranges.length > 1 || !isPointRange(firstRange)) {
       return await (await this.view()).read(ranges);
     }
     checkRead(ranges);
@@ -125,11 +125,11 @@ class KvSnapshotView implements KvView {
 
   async read(ranges: readonly ReadRange[]): Promise<KeyedRow[][]> {
     checkRead(ranges);
-    const points = ranges.filter(isPoint).map(({ start }) => start);
-    const rowsByKey = points.length === 0 ? undefined : await this.#entries.batchGet(points);
+    const pointKeys = ranges.filter(isPointRange).map(({ start }) => start);
+    const rowsByKey = pointKeys.length === 0 ? undefined : await this.#entries.batchGet(pointKeys);
     return await Promise.all(ranges.map(async (range) => {
       const { start, end, limit, reverse } = range;
-      if (isPoint(range)) {
+      if (isPointRange(range)) {
         const row = rowsByKey?.get(start);
         return row === undefined ? [] : [{ key: start, row }];
       }
@@ -146,7 +146,7 @@ class KvSnapshotView implements KvView {
   }
 }
 
-function isPoint({ start, end }: ReadRange): boolean {
+function isPointRange({ start, end }: ReadRange): boolean {
   return end.length === start.length + 1 && end[start.length] === 0 && startsWith(end, start);
 }
 

@@ -40,7 +40,7 @@ class V8Reader {
   }
 
   value(): unknown {
-    if (this.#byte() !== TAG.version) throw decodeError("it has no header");
+    if (this.#readByte() !== TAG.version) throw decodeError("it has no header");
     this.#version = this.#reader.varint32();
     if (this.#version < OLDEST_V8_VERSION || this.#version > NEWEST_V8_VERSION) {
       throw decodeError(
@@ -51,7 +51,7 @@ class V8Reader {
   }
 
   #read(): unknown {
-    return this.#readTagged(this.#tag());
+    return this.#readTagged(this.#readTag());
   }
 
   #readTagged(tag: number): unknown {
@@ -74,35 +74,35 @@ class V8Reader {
       case TAG.double:
         return this.#reader.double();
       case TAG.bigInt:
-        return this.#bigInt();
+        return this.#readBigInt();
       case TAG.utf8String:
         return utf8Decode(this.#reader.bytes());
       case TAG.oneByteString:
         return fromCharCodes(this.#reader.bytes());
       case TAG.twoByteString:
-        return this.#twoByteString();
+        return this.#readTwoByteString();
       case TAG.reference: {
         const referenced = this.#objects[this.#reader.varint32()];
         if (referenced === undefined) throw decodeError("it refers to an unknown object");
-        return referenced instanceof ArrayBuffer ? this.#viewOf(referenced) : referenced;
+        return referenced instanceof ArrayBuffer ? this.#readView(referenced) : referenced;
       }
       default:
-        return this.#object(tag);
+        return this.#readObject(tag);
     }
   }
 
-  #object(tag: number): unknown {
+  #readObject(tag: number): unknown {
     switch (tag) {
       case TAG.object: {
         const object = this.#registerObject({});
-        this.#properties(object, TAG.endObject);
+        this.#readProperties(object, TAG.endObject);
         this.#reader.varint32();
         return object;
       }
       case TAG.denseArray: {
         const array = this.#array();
         for (let i = 0; i < array.length; i++) {
-          const item = this.#tag();
+          const item = this.#readTag();
           if (item === TAG.hole) delete array[i];
           else array[i] = this.#readTagged(item);
         }
@@ -112,7 +112,7 @@ class V8Reader {
         return this.#endArray(this.#array(), TAG.endSparseArray);
       case TAG.map: {
         const map = this.#registerObject(new Map<unknown, unknown>());
-        for (let next = this.#tag(); next !== TAG.endMap; next = this.#tag()) {
+        for (let next = this.#readTag(); next !== TAG.endMap; next = this.#readTag()) {
           const key = this.#readTagged(next);
           map.set(key, this.#read());
         }
@@ -121,7 +121,9 @@ class V8Reader {
       }
       case TAG.set: {
         const set = this.#registerObject(new Set<unknown>());
-        for (let next = this.#tag(); next !== TAG.endSet; next = this.#tag()) set.add(this.#readTagged(next));
+        for (let next = this.#readTag(); next !== TAG.endSet; next = this.#readTag()) {
+          set.add(this.#readTagged(next));
+        }
         this.#reader.varint32();
         return set;
       }
@@ -133,7 +135,7 @@ class V8Reader {
       case TAG.numberObject:
         return this.#registerObject(Object(this.#reader.double()));
       case TAG.bigIntObject:
-        return this.#registerObject(Object(this.#bigInt()));
+        return this.#registerObject(Object(this.#readBigInt()));
       case TAG.stringObject:
         return this.#registerObject(Object(this.#read()));
       case TAG.regExp: {
@@ -153,11 +155,11 @@ class V8Reader {
         const contents = this.#readBytes(length);
         const buffer = new ArrayBuffer(length, { maxByteLength });
         new Uint8Array(buffer).set(contents);
-        return this.#viewOf(this.#registerObject(buffer));
+        return this.#readView(this.#registerObject(buffer));
       }
       case TAG.hostObject:
       case TAG.inlineBlob:
-        return this.#hostObject();
+        return this.#readHostObject();
       default:
         throw decodeError(`it has the unknown tag 0x${tag.toString(16)}`);
     }
@@ -168,16 +170,16 @@ class V8Reader {
     return object;
   }
 
-  #byte(): number {
+  #readByte(): number {
     const byte = this.#bytes[this.#reader.pos];
     if (byte === undefined) throw decodeError("it ends too early");
     this.#reader.pos++;
     return byte;
   }
 
-  #tag(): number {
-    let tag = this.#byte();
-    while (tag === TAG.padding) tag = this.#byte();
+  #readTag(): number {
+    let tag = this.#readByte();
+    while (tag === TAG.padding) tag = this.#readByte();
     return tag;
   }
 
@@ -188,14 +190,14 @@ class V8Reader {
     return this.#bytes.subarray(index, index + length);
   }
 
-  #bigInt(): bigint {
+  #readBigInt(): bigint {
     const bits = this.#reader.varint32();
     // Parse hex: assembling the largest bigint with shifts takes almost a second.
     const value = BigInt(`0x0${hex(this.#readBytes(bits >>> 1).slice().reverse())}`);
     return bits % 2 === 1 ? -value : value;
   }
 
-  #twoByteString(): string {
+  #readTwoByteString(): string {
     const bytes = this.#reader.bytes();
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     return fromCharCodes(
@@ -212,14 +214,14 @@ class V8Reader {
   }
 
   #endArray(array: unknown[], end: number): unknown[] {
-    this.#properties(array, end);
+    this.#readProperties(array, end);
     this.#reader.varint32();
     this.#reader.varint32();
     return array;
   }
 
-  #properties(object: object, end: number): void {
-    for (let next = this.#tag(); next !== end; next = this.#tag()) {
+  #readProperties(object: object, end: number): void {
+    for (let next = this.#readTag(); next !== end; next = this.#readTag()) {
       const key = this.#readTagged(next);
       if (typeof key !== "string" && typeof key !== "number") throw decodeError("a property has no name");
       const value = this.#read();
@@ -229,14 +231,14 @@ class V8Reader {
   }
 
   #buffer(length: number): unknown {
-    return this.#viewOf(this.#registerObject(this.#readBytes(length).slice().buffer));
+    return this.#readView(this.#registerObject(this.#readBytes(length).slice().buffer));
   }
 
   /** Reads the view that may follow an `ArrayBuffer`. */
-  #viewOf(buffer: ArrayBuffer): unknown {
+  #readView(buffer: ArrayBuffer): unknown {
     if (this.#bytes[this.#reader.pos] !== TAG.arrayBufferView) return buffer;
     this.#reader.pos++;
-    const kind = VIEW_KINDS.get(this.#byte());
+    const kind = VIEW_KINDS.get(this.#readByte());
     if (kind === undefined) throw decodeError("it has an array of an unknown kind");
     const offset = this.#reader.varint32();
     const length = this.#reader.varint32();
@@ -247,7 +249,7 @@ class V8Reader {
     );
   }
 
-  #hostObject(): unknown {
+  #readHostObject(): unknown {
     const objectId = this.#objects.push(undefined) - 1;
     const index = this.#reader.varint32();
     if (index === DENO_HOST_OBJECT) {
@@ -264,13 +266,13 @@ class V8Reader {
   #error(): Error {
     const index = this.#objects.length;
     this.#objects.push(undefined);
-    let tag = this.#byte();
+    let tag = this.#readByte();
     const errorClass = ERROR_KINDS.get(tag);
-    if (errorClass !== undefined) tag = this.#byte();
+    if (errorClass !== undefined) tag = this.#readByte();
     const error = new (errorClass ?? Error)();
     Object.defineProperty(error, "stack", { value: undefined, writable: true, configurable: true });
     this.#objects[index] = error;
-    for (; tag !== ERROR_TAG.end; tag = this.#byte()) {
+    for (; tag !== ERROR_TAG.end; tag = this.#readByte()) {
       const name = ERROR_FIELDS.get(tag);
       if (name === undefined) throw decodeError("it has an error with an unknown field");
       Object.defineProperty(error, name, { value: this.#read(), writable: true, configurable: true });
@@ -279,11 +281,11 @@ class V8Reader {
   }
 }
 
-function fromCharCodes(units: Uint8Array | Uint16Array): string {
+function fromCharCodes(codeUnits: Uint8Array | Uint16Array): string {
   let text = "";
   // Engines limit the number of call arguments.
-  for (let index = 0; index < units.length; index += 4_096) {
-    text += String.fromCharCode(...units.subarray(index, index + 4_096));
+  for (let index = 0; index < codeUnits.length; index += 4_096) {
+    text += String.fromCharCode(...codeUnits.subarray(index, index + 4_096));
   }
   return text;
 }

@@ -40,13 +40,13 @@ export function createKvHandler(
   client: Client,
   options: KvHandlerOptions,
 ): (request: Request) => Promise<Response> {
-  checkNames("the options of the handler", options, HANDLER_NAMES);
+  checkNames("the options of the handler", options, HANDLER_OPTION_NAMES);
   checkMethods("client", client, ["transaction", "snapshot"]);
   const { prefix = DEFAULT_PREFIX } = options;
   const context: HandlerContext = {
     store: new KvStore(client, prefix),
     tokens: parseTokens(options.accessToken),
-    databaseId: databaseIdOf(client.clusterId, toBytes(prefix)),
+    databaseId: deriveDatabaseId(client.clusterId, toBytes(prefix)),
   };
   return async (request) => {
     try {
@@ -57,13 +57,13 @@ export function createKvHandler(
       getInternals(client).warn("A KV Connect request failed", error);
       if (!TikvError.is(error)) throw error;
       // Clients retry a 503, so an undetermined write must get a 400.
-      return textResponse(NOT_RETRYABLE.has(error.kind) ? 400 : 503, error.message);
+      return textResponse(NON_RETRYABLE_KINDS.has(error.kind) ? 400 : 503, error.message);
     }
   };
 }
 
 /** Rejects unauthorized requests by their headers, before any body is buffered. */
-export function createKvGuard(
+export function createAuthenticator(
   accessToken: KvHandlerOptions["accessToken"],
 ): (head: Pick<Request, "method" | "headers">) => Response | undefined {
   const tokens = parseTokens(accessToken);
@@ -158,12 +158,12 @@ async function readBody(request: Request): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let length = 0;
   // Leaving the loop early cancels the stream.
-  for await (const part of request.body ?? []) {
-    length += part.length;
+  for await (const chunk of request.body ?? []) {
+    length += chunk.length;
     if (length > MAX_BODY_BYTES) {
       throw new HttpError(413, `Request body too large: expected at most ${MAX_BODY_BYTES} bytes`);
     }
-    chunks.push(part);
+    chunks.push(chunk);
   }
   return joinBytes(chunks);
 }
@@ -223,10 +223,10 @@ function watch({ store }: HandlerContext, keys: readonly Uint8Array[], signal: A
       const keepalive = Promise.withResolvers<undefined>();
       const timer = clock.timer(KEEPALIVE_MS, () => keepalive.resolve(undefined));
       const state = await Promise.race([next, keepalive.promise]).finally(() => timer.cancel());
-      if (state === undefined) return controller.enqueue(frame(new Uint8Array(0)));
+      if (state === undefined) return controller.enqueue(encodeFrame(new Uint8Array(0)));
       next = undefined;
       if (state.done === true) controller.close();
-      else controller.enqueue(frame(writeWatchOutput(keys, state.value)));
+      else controller.enqueue(encodeFrame(writeWatchOutput(keys, state.value)));
     },
     cancel: () => abortController.abort(),
   }, { highWaterMark: 0 });
@@ -236,7 +236,7 @@ function watch({ store }: HandlerContext, keys: readonly Uint8Array[], signal: A
   });
 }
 
-function frame(message: Uint8Array): Uint8Array {
+function encodeFrame(message: Uint8Array): Uint8Array {
   const length = new DataView(new ArrayBuffer(4));
   length.setUint32(0, message.length, true);
   return concatBytes(new Uint8Array(length.buffer), message);
@@ -265,8 +265,8 @@ function parseTokens(accessToken: unknown): readonly Uint8Array[] {
 }
 
 /** Derives a stable ID from the cluster and the prefix, so that all servers of a database agree. */
-function databaseIdOf(clusterId: bigint, prefix: Uint8Array): string {
-  const digits = [clusterId, crc64(prefix)].map((part) => part.toString(16).padStart(16, "0")).join("");
+function deriveDatabaseId(clusterId: bigint, prefix: Uint8Array): string {
+  const digits = [clusterId, crc64(prefix)].map((chunk) => chunk.toString(16).padStart(16, "0")).join("");
   // Version 8 UUIDs have an application-defined layout.
   const id = `${digits.slice(0, 12)}8${digits.slice(13, 16)}8${digits.slice(17)}`;
   return id.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, "$1-$2-$3-$4-$5");
@@ -287,7 +287,7 @@ const DATA_PATH = "/v2";
 const METADATA_TTL_MS = 86_400_000;
 const KEEPALIVE_MS = 5_000;
 /** Errors for which a retry would fail again or is unsafe. */
-const NOT_RETRYABLE: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
+const NON_RETRYABLE_KINDS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "undetermined",
   "misuse",
   "unsupported",
@@ -298,4 +298,7 @@ const NOT_RETRYABLE: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "cluster-mismatch",
   "mixed-mode",
 ]);
-const HANDLER_NAMES: ReadonlySet<string> = optionNames<KvHandlerOptions>({ accessToken: true, prefix: true });
+const HANDLER_OPTION_NAMES: ReadonlySet<string> = optionNames<KvHandlerOptions>({
+  accessToken: true,
+  prefix: true,
+});

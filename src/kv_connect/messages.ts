@@ -11,7 +11,7 @@ import {
 } from "@bufbuild/protobuf";
 import * as wire from "../../gen/denokv/datapath_pb.ts";
 import type { AtomicWrite, Check, KeyedRow, Mutation, ReadRange } from "../kv/request.ts";
-import { ENCODING, type KvData, type KvRow, versionstampOf } from "../kv/row.ts";
+import { ENCODING, type KvData, type KvRow, versionstampBytes } from "../kv/row.ts";
 
 export function readSnapshotRead(bytes: Uint8Array): ReadRange[] {
   return decode(wire.SnapshotReadSchema, bytes).ranges;
@@ -19,7 +19,7 @@ export function readSnapshotRead(bytes: Uint8Array): ReadRange[] {
 
 export function writeSnapshotReadOutput(ranges: readonly (readonly KeyedRow[])[]): Uint8Array {
   return encode(wire.SnapshotReadOutputSchema, {
-    ranges: ranges.map((rows) => ({ values: rows.map(entryOf) })),
+    ranges: ranges.map((rows) => ({ values: rows.map(toWireEntry) })),
     // A client that requests strong consistency rejects any other response.
     readIsStronglyConsistent: true,
     status: wire.SnapshotReadStatus.SR_SUCCESS,
@@ -30,8 +30,8 @@ export function writeSnapshotReadOutput(ranges: readonly (readonly KeyedRow[])[]
 export function readAtomicWrite(bytes: Uint8Array): AtomicWrite & { readonly enqueueCount: number } {
   const { checks, mutations, enqueues } = decode(wire.AtomicWriteSchema, bytes);
   return {
-    checks: checks.map(checkOf),
-    mutations: mutations.map(mutationOf),
+    checks: checks.map(toCheck),
+    mutations: mutations.map(toMutation),
     enqueues: [],
     enqueueCount: enqueues.length,
   };
@@ -43,7 +43,7 @@ export function writeAtomicWriteOutput(versionstamp: bigint | undefined): Uint8A
     wire.AtomicWriteOutputSchema,
     versionstamp === undefined
       ? { status: wire.AtomicWriteStatus.AW_CHECK_FAILURE }
-      : { status: wire.AtomicWriteStatus.AW_SUCCESS, versionstamp: versionstampOf(versionstamp) },
+      : { status: wire.AtomicWriteStatus.AW_SUCCESS, versionstamp: versionstampBytes(versionstamp) },
   );
 }
 
@@ -59,7 +59,7 @@ export function writeWatchOutput(
     status: wire.SnapshotReadStatus.SR_SUCCESS,
     keys: keys.map((key, i) => ({
       changed: true,
-      entryIfChanged: rows[i] && entryOf({ key, row: rows[i] }),
+      entryIfChanged: rows[i] && toWireEntry({ key, row: rows[i] }),
     })),
   });
 }
@@ -77,11 +77,11 @@ function encode<S extends DescMessage>(schema: S, message: MessageInitShape<S>):
   return toBinary(schema, create(schema, message));
 }
 
-function entryOf({ key, row }: KeyedRow): MessageInitShape<typeof wire.KvEntrySchema> {
-  return { key, value: row.data, encoding: row.encoding, versionstamp: versionstampOf(row.versionstamp) };
+function toWireEntry({ key, row }: KeyedRow): MessageInitShape<typeof wire.KvEntrySchema> {
+  return { key, value: row.data, encoding: row.encoding, versionstamp: versionstampBytes(row.versionstamp) };
 }
 
-function checkOf({ key, versionstamp }: wire.Check): Check {
+function toCheck({ key, versionstamp }: wire.Check): Check {
   if (versionstamp.length === 0) return { key, versionstamp: undefined };
   if (versionstamp.length === VERSIONSTAMP_BYTES) return { key, versionstamp };
   throw new RangeError(
@@ -89,9 +89,9 @@ function checkOf({ key, versionstamp }: wire.Check): Check {
   );
 }
 
-function mutationOf(mutation: wire.Mutation): Mutation {
+function toMutation(mutation: wire.Mutation): Mutation {
   const { key, mutationType: type, expireAtMs, sumMin, sumMax, sumClamp } = mutation;
-  const value = mutation.value && valueOf(mutation.value);
+  const value = mutation.value && toKvData(mutation.value);
   if (key.length === 0) throw new RangeError("Key cannot be empty");
   if (type === wire.MutationType.M_DELETE) return { type: "delete", key };
   const name = MUTATION_NAMES.get(type);
@@ -104,7 +104,7 @@ function mutationOf(mutation: wire.Mutation): Mutation {
   return { type: name, key, value, expiry, isVersionstamped: type !== wire.MutationType.M_SET };
 }
 
-function valueOf({ data, encoding }: wire.KvValue): KvData {
+function toKvData({ data, encoding }: wire.KvValue): KvData {
   if (!(encoding >= ENCODING.v8 && encoding <= ENCODING.bytes)) {
     throw new RangeError(`Unknown value encoding ${encoding}: expected 1, 2 or 3`);
   }

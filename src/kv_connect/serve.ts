@@ -9,7 +9,7 @@ import { KvStore } from "../kv/store.ts";
 import * as schema from "../config/schema.ts";
 import type { ListenTlsOptions } from "../server/server.ts";
 import { listenWeb } from "../server/web_server.ts";
-import { createKvGuard, createKvHandler, type KvHandlerOptions, MAX_BODY_BYTES } from "./handler.ts";
+import { createAuthenticator, createKvHandler, type KvHandlerOptions, MAX_BODY_BYTES } from "./handler.ts";
 
 /** Options of {@linkcode serveKv}. */
 export interface ServeKvOptions extends KvHandlerOptions {
@@ -61,7 +61,7 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
     options,
   );
   const handler = createKvHandler(client, handlerOptions);
-  const guard = createKvGuard(handlerOptions.accessToken);
+  const authenticate = createAuthenticator(handlerOptions.accessToken);
   // Unauthenticated clients can trigger this warning, so it is rate-limited.
   const warn = throttleMessages({ clock: systemClock, intervalMs: 60_000 }, getInternals(client).warn);
   const listener = await listenWeb(handler, {
@@ -70,7 +70,7 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
     tls,
     maxBodyBytes: MAX_BODY_BYTES,
     reject: (head) => {
-      const rejection = guard(head);
+      const rejection = authenticate(head);
       if (rejection?.status === 401) {
         warn("Refused a KV Connect request: its access token is missing or wrong");
       }

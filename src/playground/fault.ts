@@ -124,7 +124,7 @@ export const fault = {
     options: { readonly reason?: string; readonly estimatedWaitMs?: number; readonly backoffMs?: bigint } =
       {},
   ): FaultEffect => {
-    checkNames("the options of the fault", options, BUSY_NAMES);
+    checkNames("the options of the fault", options, BUSY_OPTION_NAMES);
     return regionError("server is busy", () => ({
       serverIsBusy: {
         reason: options.reason ?? "injected fault",
@@ -216,12 +216,12 @@ function regionError(
 }
 
 function isExecuted(options: FaultExecution): boolean | undefined {
-  checkNames("the options of the fault", options, EXECUTION_NAMES);
+  checkNames("the options of the fault", options, EXECUTION_OPTION_NAMES);
   return options.isExecuted;
 }
 
-const EXECUTION_NAMES = optionNames<FaultExecution>({ isExecuted: true });
-const BUSY_NAMES = optionNames<NonNullable<Parameters<typeof fault.serverIsBusy>[0]>>({
+const EXECUTION_OPTION_NAMES = optionNames<FaultExecution>({ isExecuted: true });
+const BUSY_OPTION_NAMES = optionNames<NonNullable<Parameters<typeof fault.serverIsBusy>[0]>>({
   reason: true,
   estimatedWaitMs: true,
   backoffMs: true,

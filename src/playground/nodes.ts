@@ -5,11 +5,11 @@ import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Listener, Service } from "../rpc/server.ts";
 import type { ListenOptions } from "../server/server.ts";
 import type { PlaygroundPorts } from "./options.ts";
-import { microservice, pdService } from "./pd/handlers.ts";
+import { createMicroservice, createPdService } from "./pd/handlers.ts";
 import type { Cluster, MemberState } from "./state/cluster.ts";
 import { advanceStoreSafeTs } from "./state/replicas.ts";
 import type { ServiceKind, ServiceServer } from "./state/services.ts";
-import { storeService } from "./store/handlers.ts";
+import { createStoreService } from "./store/handlers.ts";
 
 /** The processes of a cluster: PD members by index, stores by ID, and microservices by name. */
 export class Nodes {
@@ -36,7 +36,7 @@ export class Nodes {
     };
     const node: Node = new Node(
       this.#environment,
-      pdService({ cluster: this.#cluster, member, disconnect: () => node.disconnect() }),
+      createPdService({ cluster: this.#cluster, member, disconnect: () => node.disconnect() }),
       { allowHttp1: true },
     );
     this.#members.push(node);
@@ -59,16 +59,16 @@ export class Nodes {
       isRunning: true,
     };
     const scope = { cluster: this.#cluster, member: server, disconnect: () => node.disconnect() };
-    const node: Node = new Node(this.#environment, microservice(kind, scope));
+    const node: Node = new Node(this.#environment, createMicroservice(kind, scope));
     this.#services.set(name, node);
     await node.start(`${name}.playground:3379`, 0);
     server.address = node.address;
     server.url = this.#urlOf(node);
-    services.join(server);
+    services.register(server);
   }
 
   async startStore(id: bigint): Promise<void> {
-    const service = storeService(this.#cluster, id, {
+    const service = createStoreService(this.#cluster, id, {
       disconnect: (storeId) => this.store(storeId).disconnect(),
       stop: (storeId) => void this.stopStore(storeId),
     });
@@ -95,7 +95,7 @@ export class Nodes {
     id: bigint,
     options: { readonly electsLeaders?: boolean; readonly isReportedDown?: boolean } = {},
   ): Promise<void> {
-    const store = this.#cluster.storeOf(id);
+    const store = this.#cluster.requireStore(id);
     advanceStoreSafeTs(this.#cluster, id);
     store.isRunning = false;
     store.isReportedDown = options.isReportedDown ?? false;
@@ -104,7 +104,7 @@ export class Nodes {
   }
 
   /** Stops a store permanently. */
-  async dropStore(id: bigint): Promise<void> {
+  async removeStore(id: bigint): Promise<void> {
     const node = this.store(id);
     this.#stores.delete(id);
     await node.stop();
@@ -206,11 +206,11 @@ export class Node {
     return this.#listeners.length > 0;
   }
 
-  /** Starts serving. Without TCP ports, the address is `memoryName`. Port 0 selects a free port. */
-  async start(memoryName: string, port: number): Promise<void> {
+  /** Starts serving. Without TCP ports, the address is `inMemoryAddress`. Port 0 selects a free port. */
+  async start(inMemoryAddress: string, port: number): Promise<void> {
     const { network, ports, clock } = this.#environment;
     if (ports === undefined) {
-      this.#address = memoryName;
+      this.#address = inMemoryAddress;
     } else {
       // Imported lazily, so that an in-memory playground needs no socket API.
       const { listenHttp2 } = await import("../server/server.ts");

@@ -40,7 +40,7 @@ export class Playground implements AsyncDisposable {
   readonly #persistence: Persistence | undefined;
   /** The PD microservices enabled by the `services` option. */
   readonly services: ServiceControl;
-  #closing: Promise<void> | undefined;
+  #closePromise: Promise<void> | undefined;
 
   private constructor(config: PlaygroundConfig, persistence: Persistence | undefined) {
     this.#persistence = persistence;
@@ -52,7 +52,7 @@ export class Playground implements AsyncDisposable {
       clock: config.environment.clock,
       ports: config.ports,
       portReleases: [],
-      guard: (service: Service) => persistence?.guard(service) ?? service,
+      guard: (service: Service) => persistence?.wrapService(service) ?? service,
     };
     this.#nodes = new Nodes(this.#cluster, environment);
     this.services = new ServiceControl(this.#cluster, this.#nodes);
@@ -73,7 +73,7 @@ export class Playground implements AsyncDisposable {
     );
     const playground = new Playground(persistence?.config ?? config, persistence);
     try {
-      await playground.#boot();
+      await playground.#bootstrap();
     } catch (error) {
       await playground.close();
       throw error;
@@ -231,13 +231,13 @@ export class Playground implements AsyncDisposable {
     id: bigint,
     options: { readonly electsLeaders?: boolean; readonly isReportedDown?: boolean } = {},
   ): Promise<void> {
-    checkNames("the options of the stop", options, STOP_NAMES);
+    checkNames("the options of the stop", options, STOP_OPTION_NAMES);
     await this.#nodes.stopStore(id, options);
   }
 
   /** Restarts a stopped store at its previous address. Leaderless regions then elect a leader. */
   async startStore(id: bigint): Promise<void> {
-    const store = this.#cluster.storeOf(id);
+    const store = this.#cluster.requireStore(id);
     const node = this.#nodes.store(id);
     await node.restart();
     store.statusAddress = node.statusAddress;
@@ -248,7 +248,7 @@ export class Playground implements AsyncDisposable {
 
   /** Moves a running store to another address; nothing listens on the old one. */
   async readdressStore(id: bigint): Promise<void> {
-    const store = this.#cluster.storeOf(id);
+    const store = this.#cluster.requireStore(id);
     store.address = await this.#nodes.moveStore(id);
     store.statusAddress = this.#nodes.store(id).statusAddress;
     store.isRunning = true;
@@ -261,14 +261,14 @@ export class Playground implements AsyncDisposable {
   async addStore(
     options: { readonly isEmpty?: boolean; readonly labels?: Readonly<Record<string, string>> } = {},
   ): Promise<bigint> {
-    checkNames("the options of the store", options, STORE_NAMES);
+    checkNames("the options of the store", options, STORE_OPTION_NAMES);
     const id = this.#cluster.allocateId();
     await this.#nodes.startStore(id);
     if (options.labels !== undefined) {
-      this.#cluster.storeOf(id).labels = new Map(Object.entries(options.labels));
+      this.#cluster.requireStore(id).labels = new Map(Object.entries(options.labels));
     }
     if (options.isEmpty !== true) {
-      const role = isTiFlash(this.#cluster.storeOf(id).labels) ? "learner" : "voter";
+      const role = isTiFlash(this.#cluster.requireStore(id).labels) ? "learner" : "voter";
       for (const region of this.#cluster.regions.all()) this.#cluster.regions.addPeer(region.id, id, role);
     }
     this.#save();
@@ -280,18 +280,18 @@ export class Playground implements AsyncDisposable {
    * `removeStore()`.
    */
   retireStore(id: bigint): void {
-    this.#cluster.storeOf(id).nodeState = "removing";
+    this.#cluster.requireStore(id).nodeState = "removing";
     this.#save();
   }
 
   /** Removes a store permanently: its peers are removed, it stops, and PD shows it as a tombstone. */
   async removeStore(id: bigint): Promise<void> {
-    const store = this.#cluster.storeOf(id);
+    const store = this.#cluster.requireStore(id);
     this.#cluster.removeAllPeers(id);
     store.nodeState = "removed";
     store.isRunning = false;
     this.#save();
-    await this.#nodes.dropStore(id);
+    await this.#nodes.removeStore(id);
   }
 
   /** Drops every connection to a store, which keeps running. */
@@ -306,7 +306,7 @@ export class Playground implements AsyncDisposable {
 
   /** Marks a store's disk as full, so that it rejects writes, or clears the mark. */
   fillDisk(id: bigint, isFull: boolean = true): void {
-    this.#cluster.storeOf(id).isFull = isFull;
+    this.#cluster.requireStore(id).isFull = isFull;
   }
 
   /**
@@ -332,12 +332,12 @@ export class Playground implements AsyncDisposable {
 
   /** Sets the slow score that a store reports, from 1 (healthy) to 100. */
   setSlowScore(id: bigint, score: number): void {
-    this.#cluster.storeOf(id).slowScore = score;
+    this.#cluster.requireStore(id).slowScore = score;
   }
 
   /** Sets a store's estimated read queue time. Reads with a lower busy threshold are rejected. */
   setBusy(id: bigint, estimatedWaitMs: number): void {
-    this.#cluster.storeOf(id).estimatedWaitMs = estimatedWaitMs;
+    this.#cluster.requireStore(id).estimatedWaitMs = estimatedWaitMs;
   }
 
   /**
@@ -353,12 +353,12 @@ export class Playground implements AsyncDisposable {
    * rejected or crash the store. The version is not persisted.
    */
   setStoreVersion(id: bigint, version: string): void {
-    this.#cluster.storeOf(id).version = version;
+    this.#cluster.requireStore(id).version = version;
   }
 
   /** Sets a store's labels, such as `{ zone: "a" }`. The `engine` label determines the store type. */
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void {
-    this.#cluster.storeOf(id).labels = new Map(Object.entries(labels));
+    this.#cluster.requireStore(id).labels = new Map(Object.entries(labels));
     this.#save();
   }
 
@@ -367,12 +367,12 @@ export class Playground implements AsyncDisposable {
    * `electionMs`, and the promise resolves when the election completes.
    */
   async transferPdLeader(name?: string, options: { readonly electionMs?: number } = {}): Promise<void> {
-    checkNames("the options of the election", options, ELECTION_NAMES);
+    checkNames("the options of the election", options, ELECTION_OPTION_NAMES);
     const next = this.#cluster.nextPdLeader(name);
     const { electionMs = 0 } = options;
     if (electionMs > 0) {
       this.#cluster.leaderIndex = undefined;
-      await new Promise<void>((resolve) => this.#cluster.after(electionMs, resolve));
+      await new Promise<void>((resolve) => this.#cluster.schedule(electionMs, resolve));
     }
     this.#cluster.leaderIndex = next;
   }
@@ -430,7 +430,7 @@ export class Playground implements AsyncDisposable {
     name: string,
     options: { readonly id?: number; readonly config?: Readonly<Record<string, string>> } = {},
   ): Keyspace {
-    checkNames("the options of the keyspace", options, KEYSPACE_NAMES);
+    checkNames("the options of the keyspace", options, KEYSPACE_OPTION_NAMES);
     if (this.apiVersion !== "v2") {
       throw new RangeError(`Cannot create keyspace "${name}": it needs API version "v2"`);
     }
@@ -441,8 +441,8 @@ export class Playground implements AsyncDisposable {
 
   /** Stops all servers and releases `dataDir`. Idempotent. Rejects if `dataDir` could not be written. */
   close(): Promise<void> {
-    this.#closing ??= this.#stopAll();
-    return this.#closing;
+    this.#closePromise ??= this.#stopAll();
+    return this.#closePromise;
   }
 
   /** Calls {@linkcode Playground.close}, for `await using`. */
@@ -450,7 +450,7 @@ export class Playground implements AsyncDisposable {
     return this.close();
   }
 
-  async #boot(): Promise<void> {
+  async #bootstrap(): Promise<void> {
     const { pdMembers, services } = this.#config;
     const stored = this.#persistence?.load(this.#cluster);
     for (let i = 1; i <= pdMembers; i++) await this.#nodes.startMember(`pd-${i}`);
@@ -470,7 +470,7 @@ export class Playground implements AsyncDisposable {
       const isRunning = stored.nodeState !== "removed";
       if (isRunning) await this.#nodes.startStore(id);
       else this.#cluster.addStore(id, { address: "", statusAddress: "" });
-      Object.assign(this.#cluster.storeOf(id), stored, { isRunning });
+      Object.assign(this.#cluster.requireStore(id), stored, { isRunning });
     }
     this.#cluster.electMissingLeaders();
     for (const name of this.#config.keyspaces) {
@@ -542,18 +542,18 @@ export class Playground implements AsyncDisposable {
   }
 }
 
-const STOP_NAMES = optionNames<NonNullable<Parameters<Playground["stopStore"]>[1]>>({
+const STOP_OPTION_NAMES = optionNames<NonNullable<Parameters<Playground["stopStore"]>[1]>>({
   electsLeaders: true,
   isReportedDown: true,
 });
-const STORE_NAMES = optionNames<NonNullable<Parameters<Playground["addStore"]>[0]>>({
+const STORE_OPTION_NAMES = optionNames<NonNullable<Parameters<Playground["addStore"]>[0]>>({
   isEmpty: true,
   labels: true,
 });
-const ELECTION_NAMES = optionNames<NonNullable<Parameters<Playground["transferPdLeader"]>[1]>>({
+const ELECTION_OPTION_NAMES = optionNames<NonNullable<Parameters<Playground["transferPdLeader"]>[1]>>({
   electionMs: true,
 });
-const KEYSPACE_NAMES = optionNames<NonNullable<Parameters<Playground["createKeyspace"]>[1]>>({
+const KEYSPACE_OPTION_NAMES = optionNames<NonNullable<Parameters<Playground["createKeyspace"]>[1]>>({
   id: true,
   config: true,
 });

@@ -46,7 +46,7 @@ export class ServiceControl {
   async stop(name: string, options: ElectionOptions = {}): Promise<void> {
     const server = this.#find(name);
     const { electionMs = 0 } = checkElectionOptions(options);
-    this.#cluster.services.leave(server, electionMs > 0);
+    this.#cluster.services.deregister(server, electionMs > 0);
     await this.#nodes.service(name).stop();
     await this.#elect(electionMs, () => this.#cluster.services.electPrimaries());
   }
@@ -55,7 +55,7 @@ export class ServiceControl {
   async start(name: string): Promise<void> {
     const server = this.#find(name);
     await this.#nodes.service(name).restart();
-    this.#cluster.services.join(server);
+    this.#cluster.services.register(server);
   }
 
   /** Drops every connection to a server, which keeps running. */
@@ -97,14 +97,14 @@ export class ServiceControl {
    * completes.
    */
   async mergeGroup(groupId: number, options: { readonly mergeMs?: number } = {}): Promise<void> {
-    checkNames("the options of the merge", options, MERGE_NAMES);
+    checkNames("the options of the merge", options, MERGE_OPTION_NAMES);
     const { services } = this.#cluster;
     services.beginMerge(groupId);
     await this.#elect(options.mergeMs ?? 0, () => services.endMerge());
   }
 
   async #elect(electionMs: number, onElected: () => void): Promise<void> {
-    if (electionMs > 0) await new Promise<void>((resolve) => this.#cluster.after(electionMs, resolve));
+    if (electionMs > 0) await new Promise<void>((resolve) => this.#cluster.schedule(electionMs, resolve));
     onElected();
   }
 
@@ -116,9 +116,11 @@ export class ServiceControl {
 }
 
 function checkElectionOptions(options: ElectionOptions): ElectionOptions {
-  checkNames("the options of the election", options, ELECTION_NAMES);
+  checkNames("the options of the election", options, ELECTION_OPTION_NAMES);
   return options;
 }
 
-const ELECTION_NAMES = optionNames<ElectionOptions>({ electionMs: true });
-const MERGE_NAMES = optionNames<NonNullable<Parameters<ServiceControl["mergeGroup"]>[1]>>({ mergeMs: true });
+const ELECTION_OPTION_NAMES = optionNames<ElectionOptions>({ electionMs: true });
+const MERGE_OPTION_NAMES = optionNames<NonNullable<Parameters<ServiceControl["mergeGroup"]>[1]>>({
+  mergeMs: true,
+});

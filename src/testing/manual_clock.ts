@@ -4,7 +4,7 @@ import { type Clock, nextTurn, type Timer } from "../async/time/clock.ts";
 
 interface PendingTimer {
   readonly dueAt: number;
-  readonly order: number;
+  readonly sequence: number;
   readonly callback: () => void;
 }
 
@@ -15,8 +15,8 @@ interface PendingTimer {
 export class ManualClock implements Clock {
   #now: number;
   #wallOffset: number;
-  #order = 0;
-  #pending: PendingTimer[] = [];
+  #nextSequence = 0;
+  #timers: PendingTimer[] = [];
   readonly #pauses = new Set<Promise<unknown>>();
 
   /**
@@ -43,12 +43,16 @@ export class ManualClock implements Clock {
   }
 
   timer(ms: number, callback: () => void): Timer {
-    const entry: PendingTimer = { dueAt: this.#now + Math.max(0, ms), order: this.#order++, callback };
-    this.#pending.splice(this.#indexOf(entry), 0, entry);
+    const entry: PendingTimer = {
+      dueAt: this.#now + Math.max(0, ms),
+      sequence: this.#nextSequence++,
+      callback,
+    };
+    this.#timers.splice(this.#indexOf(entry), 0, entry);
     return {
       cancel: (): void => {
         const index = this.#indexOf(entry);
-        if (this.#pending[index] === entry) this.#pending.splice(index, 1);
+        if (this.#timers[index] === entry) this.#timers.splice(index, 1);
       },
     };
   }
@@ -61,12 +65,12 @@ export class ManualClock implements Clock {
 
   /** Number of pending timers. */
   get pendingTimers(): number {
-    return this.#pending.length;
+    return this.#timers.length;
   }
 
   /** The due time of the next timer; undefined if none is pending. */
   get nextTimerAt(): number | undefined {
-    return this.#pending[0]?.dueAt;
+    return this.#timers[0]?.dueAt;
   }
 
   /**
@@ -77,9 +81,9 @@ export class ManualClock implements Clock {
     const target = this.#now + ms;
     await this.#settle();
     for (;;) {
-      const next = this.#pending[0];
+      const next = this.#timers[0];
       if (next === undefined || next.dueAt > target) break;
-      this.#pending.shift();
+      this.#timers.shift();
       this.#now = Math.max(this.#now, next.dueAt);
       next.callback();
       await this.#settle();
@@ -101,10 +105,10 @@ export class ManualClock implements Clock {
     for (;;) {
       await this.#settle();
       if (settled) return await promise;
-      const next = this.#pending[0];
+      const next = this.#timers[0];
       if (next === undefined) throw new Error("Cannot run: the promise is pending and no timer is left");
       if (next.dueAt > limit) throw new Error(`Cannot run: the promise is pending after ${limitMs} ms`);
-      this.#pending.shift();
+      this.#timers.shift();
       this.#now = Math.max(this.#now, next.dueAt);
       next.callback();
     }
@@ -120,12 +124,14 @@ export class ManualClock implements Clock {
   }
 
   /** Binary search for a timer's index or insertion point. */
-  #indexOf({ dueAt, order }: PendingTimer): number {
-    let [low, high] = [0, this.#pending.length];
+  #indexOf({ dueAt, sequence }: PendingTimer): number {
+    let [low, high] = [0, this.#timers.length];
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const other = this.#pending[middle];
-      if (other !== undefined && (other.dueAt < dueAt || (other.dueAt === dueAt && other.order < order))) {
+      const other = this.#timers[middle];
+      if (
+        other !== undefined && (other.dueAt < dueAt || (other.dueAt === dueAt && other.sequence < sequence))
+      ) {
         low = middle + 1;
       } else high = middle;
     }

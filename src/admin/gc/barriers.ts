@@ -37,7 +37,7 @@ export interface BarrierRef extends BarrierRequest {
   ts: Timestamp;
   outlivesClient?: boolean | undefined;
   /** Aborted when GC has passed `ts`, the reference is released, or the client is closed. */
-  readonly ended: AbortController;
+  readonly controller: AbortController;
 }
 
 interface Barrier {
@@ -56,7 +56,7 @@ interface Barrier {
 export class GcBarriers {
   readonly #options: GcBarriersOptions;
   readonly #barriers = new Map<string, Barrier>();
-  #shared: Barrier | undefined;
+  #defaultBarrier: Barrier | undefined;
 
   constructor(options: GcBarriersOptions) {
     this.#options = options;
@@ -70,14 +70,14 @@ export class GcBarriers {
   async acquire(request: BarrierRequest, operation: Operation): Promise<BarrierRef> {
     this.#options.closing.throwIfAborted();
     const barrier = request.name === undefined ? this.#sharedBarrier() : this.#getOrCreate(request.name);
-    const ref: BarrierRef = { ...request, name: barrier.name, ended: new AbortController() };
+    const ref: BarrierRef = { ...request, name: barrier.name, controller: new AbortController() };
     barrier.refs.add(ref);
     if (covers(barrier, ref)) return ref;
     try {
       await this.#withLock(barrier, operation, async () => {
         if (barrier.refs.has(ref) && !covers(barrier, ref)) await this.#write(barrier, operation);
       });
-      ref.ended.signal.throwIfAborted();
+      ref.controller.signal.throwIfAborted();
       return ref;
     } catch (error) {
       this.drop(ref);
@@ -101,7 +101,7 @@ export class GcBarriers {
     const barrier = this.#barriers.get(ref.name);
     if (barrier === undefined) return false;
     if (barrier.refs.delete(ref)) markIfOldest(barrier, ref);
-    this.#forgetIfUnused(barrier);
+    this.#removeIfUnused(barrier);
     return barrier.refs.size > 0;
   }
 
@@ -121,7 +121,7 @@ export class GcBarriers {
   /** Like {@linkcode GcBarriers.sync}, with a separate timeout; a failure only emits a warning. */
   async cleanUp(name: string, signal?: AbortSignal): Promise<void> {
     try {
-      await this.sync(name, this.#operation("history.release", RELEASE_TIMEOUT_MS, signal));
+      await this.sync(name, this.#createOperation("history.release", RELEASE_TIMEOUT_MS, signal));
     } catch (cause) {
       warnBarrierLeaked(this.#options.observe, name, cause);
     }
@@ -141,9 +141,9 @@ export class GcBarriers {
   }
 
   #sharedBarrier(): Barrier {
-    if (this.#shared !== undefined && this.#shared.refs.size > 0) return this.#shared;
+    if (this.#defaultBarrier !== undefined && this.#defaultBarrier.refs.size > 0) return this.#defaultBarrier;
     // Use a new name, so that a delayed deletion of the previous barrier cannot remove this one.
-    return this.#shared = this.#getOrCreate(uniqueName(this.#options.environment));
+    return this.#defaultBarrier = this.#getOrCreate(uniqueName(this.#options.environment));
   }
 
   #getOrCreate(name: string): Barrier {
@@ -166,11 +166,11 @@ export class GcBarriers {
       await work();
     } finally {
       permit.release();
-      this.#forgetIfUnused(barrier);
+      this.#removeIfUnused(barrier);
     }
   }
 
-  #forgetIfUnused(barrier: Barrier): void {
+  #removeIfUnused(barrier: Barrier): void {
     if (barrier.refs.size > 0) return;
     barrier.renewal?.cancel();
     barrier.stored = undefined;
@@ -193,15 +193,15 @@ export class GcBarriers {
       barrier.stored = undefined;
       barrier.needsUpdate = false;
       try {
-        for (const { name, scope } of this.#copiesOf(barrier)) {
+        for (const { name, scope } of this.#pdRecordsOf(barrier)) {
           await calls.setBarrier({ name, ...target }, scope, call);
         }
         barrier.stored = { ...target, writtenAt };
-        return this.#scheduleRenewal(barrier, renewalMs(target.ttlMs));
+        return this.#scheduleRenewal(barrier, renewalIntervalMs(target.ttlMs));
       } catch (error) {
         barrier.needsUpdate = true;
         if (!(error instanceof SnapshotTooOldError) || operation.deadline.isAbortReason(error)) {
-          this.#scheduleRenewal(barrier, renewalMs(target.ttlMs) / 10);
+          this.#scheduleRenewal(barrier, renewalIntervalMs(target.ttlMs) / 10);
           throw error;
         }
         abortCollectedRefs(barrier, error);
@@ -211,7 +211,7 @@ export class GcBarriers {
 
   async #delete(barrier: Barrier, operation: Operation): Promise<void> {
     barrier.stored = undefined;
-    for (const { name, scope } of this.#copiesOf(barrier)) {
+    for (const { name, scope } of this.#pdRecordsOf(barrier)) {
       await this.#options.gc.calls.deleteBarrier(name, scope, { operation, deadline: operation.deadline });
     }
     barrier.needsUpdate = false;
@@ -221,12 +221,12 @@ export class GcBarriers {
    * Returns the PD records of a barrier. TiKV applies the unified GC safe point to every keyspace, so with
    * keyspace-level GC the barrier is set in both the unified and the keyspace scope.
    */
-  #copiesOf({ name }: Barrier): { readonly name: string; readonly scope: GcScope }[] {
+  #pdRecordsOf({ name }: Barrier): { readonly name: string; readonly scope: GcScope }[] {
     const { gc: { scope }, hasOwnGc } = this.#options;
-    const keyspaceCopy = { name, scope };
+    const keyspaceRecord = { name, scope };
     return hasOwnGc
-      ? [{ name: `${name}@keyspace-${scope.keyspaceId}`, scope: UNIFIED_GC_SCOPE }, keyspaceCopy]
-      : [keyspaceCopy];
+      ? [{ name: `${name}@keyspace-${scope.keyspaceId}`, scope: UNIFIED_GC_SCOPE }, keyspaceRecord]
+      : [keyspaceRecord];
   }
 
   async #renewOrWarn({ name, refs }: Barrier, operation: Operation): Promise<void> {
@@ -245,7 +245,7 @@ export class GcBarriers {
   #scheduleRenewal(barrier: Barrier, ms: number): void {
     const { clock } = this.#options.environment;
     const renew = (): void =>
-      void this.#renewOrWarn(barrier, this.#operation("history.renew", RENEW_TIMEOUT_MS));
+      void this.#renewOrWarn(barrier, this.#createOperation("history.renew", RENEW_TIMEOUT_MS));
     barrier.renewal?.cancel();
     barrier.renewal = runDetached(() => clock.timer(ms, renew, { background: true }));
   }
@@ -259,11 +259,11 @@ export class GcBarriers {
       const refs = [...barrier.refs];
       for (const ref of refs) this.drop(ref);
       if (refs.some((ref) => !ref.outlivesClient)) this.#deleteInBackground(barrier.name);
-      for (const ref of refs) ref.ended.abort(this.#options.closing.reason);
+      for (const ref of refs) ref.controller.abort(this.#options.closing.reason);
     }
   }
 
-  #operation(name: string, timeoutMs: number, signal?: AbortSignal): Operation {
+  #createOperation(name: string, timeoutMs: number, signal?: AbortSignal): Operation {
     const { environment, observe: observer } = this.#options;
     const deadline = Deadline.after(environment.clock, timeoutMs, signal);
     return new Operation(name, { deadline, environment, observer });
@@ -293,12 +293,12 @@ function abortCollectedRefs({ name, refs }: Barrier, { safePoint, cause }: Snaps
     if (ts >= safePoint) continue;
     refs.delete(ref);
     const message = `Timestamp ${ts} of GC barrier "${name}" is older than the GC safe point ${safePoint}`;
-    ref.ended.abort(new SnapshotTooOldError(message, { ts, safePoint, cause }));
+    ref.controller.abort(new SnapshotTooOldError(message, { ts, safePoint, cause }));
   }
 }
 
 /** Renewals also advance the barrier, so the interval is capped even for a long TTL. */
-function renewalMs(ttlMs: number): number {
+function renewalIntervalMs(ttlMs: number): number {
   return Math.min(ttlMs / 3, 60_000);
 }
 

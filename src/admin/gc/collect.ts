@@ -95,16 +95,16 @@ export interface GcResult {
 }
 
 /** The ranges to scan for locks, with a region cache and a lock resolver for them. */
-export interface GcSpace extends LockScanDependencies {
+export interface LockScanner extends LockScanDependencies {
   readonly ranges: readonly KeyRange[];
   close(): void;
 }
 
 /** Implements `client.gc()`. */
 export async function collectGarbage(
-  { session, clock, defaults, gc, barriers, spaceOf }: AdminContext & {
+  { session, clock, defaults, gc, barriers, openScanner }: AdminContext & {
     /** Creates the lock scanner for the keys that a GC state covers. The caller must close it. */
-    readonly spaceOf: (state: PdGcState) => GcSpace;
+    readonly openScanner: (state: PdGcState) => LockScanner;
   },
   gcTarget: Timestamp | GcRetention,
   options: GcOptions = {},
@@ -118,7 +118,7 @@ export async function collectGarbage(
     const callPd = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
       runPdSubOperation(operation, session.settings.timeoutMs, work);
     // PD does not validate the target, and a future safe point would invalidate new transactions.
-    if (typeof gcTarget === "bigint") await clock.assertPast(gcTarget, operation, ACTION);
+    if (typeof gcTarget === "bigint") await clock.assertPast(gcTarget, operation, ACTION_TEXT);
     const state = await callPd((call) => calls.stateForGcRun(scope, call));
     const target = typeof gcTarget === "bigint" ? gcTarget : maxTimestamp(
       subtractMs(await session.oracle.timestamp(operation), gcTarget.keepMs),
@@ -132,49 +132,49 @@ export async function collectGarbage(
       { scoped: state.expiredBarriers ?? [], global: clusterState.expiredBarriers ?? [] },
       callPd,
     );
-    const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? clusterState.states : []);
+    const limit = capAtKeyspaceBarriers(target, state.keyspaceId === undefined ? clusterState.states : []);
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
     const advanceScope = { ...scope, allowsStaleTarget: typeof gcTarget !== "bigint" || limit.ts < target };
     const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
       calls.advanceTxnSafePoint(limit.ts, advanceScope, call)
     );
     let locks = 0, regions = 0;
-    const report = (step: GcProgress["step"]): void =>
+    const reportProgress = (step: GcProgress["step"]): void =>
       onProgress?.(attachToJsonDeep({ step, safePoint, locks, regions }));
     if (safePoint > state.gcSafePoint) {
-      report("wait");
-      do await deadline.sleep(waitMs, ACTION); while (
+      reportProgress("wait");
+      do await deadline.sleep(waitMs, ACTION_TEXT); while (
         await callPd((call) => calls.restoreTxnSafePoint(safePoint, scope, call))
       );
-      report("locks");
+      reportProgress("locks");
       // Exclude the safe point itself: a transaction with that startTs is still valid, and is often the one
       // that blocked the safe point.
       const maxTs = safePoint - 1n;
-      const space = spaceOf(state);
+      const scanner = openScanner(state);
       try {
-        for (const range of space.ranges) {
-          await runSubranges(space.routing.regions, {
+        for (const range of scanner.ranges) {
+          await runSubranges(scanner.routing.regions, {
             range,
             regionsPerTask: 1,
             concurrency,
             lookupMs: session.settings.timeoutMs,
             work: async (subrange, child) => {
-              const resolvedCount = await forceResolveRange(space, { range: subrange.range, maxTs }, child);
+              const resolvedCount = await forceResolveRange(scanner, { range: subrange.range, maxTs }, child);
               // Add after the await: other tasks update the count concurrently.
               locks += resolvedCount;
             },
             onDone: (subrange) => {
               regions += subrange.regions;
-              report("locks");
+              reportProgress("locks");
             },
           }, operation);
         }
       } finally {
-        space.close();
+        scanner.close();
       }
       await callPd((call) => calls.advanceGcSafePoint(safePoint, scope, call));
     }
-    report("done");
+    reportProgress("done");
     return attachToJsonDeep({ safePoint, blocker, locks, regions });
   });
 }
@@ -183,11 +183,11 @@ export async function collectGarbage(
  * Caps the unified GC safe point at the barriers of keyspaces with keyspace-level GC. PD ignores those
  * barriers, but TiKV applies the unified GC safe point to these keyspaces too.
  */
-function limitByKeyspaces(
+function capAtKeyspaceBarriers(
   target: Timestamp,
   states: readonly PdGcState[],
 ): { readonly ts: Timestamp; readonly blocker: string | undefined } {
-  let limit: ReturnType<typeof limitByKeyspaces> = { ts: target, blocker: undefined };
+  let limit: ReturnType<typeof capAtKeyspaceBarriers> = { ts: target, blocker: undefined };
   for (const { keyspaceId, barriers } of states) {
     if (keyspaceId === undefined) continue;
     for (const { name, ts } of barriers) {
@@ -204,7 +204,7 @@ function checkGcTarget(gcTarget: Timestamp | GcRetention): void {
       `Cannot use ${describeType(gcTarget)} as the safe point: expected a timestamp or { keepMs }`,
     );
   }
-  KEEP_SCHEMA.read("the safe point", gcTarget);
+  RETENTION_SCHEMA.read("the safe point", gcTarget);
 }
 
 function subtractMs(currentTs: Timestamp, ms: number): Timestamp {
@@ -227,17 +227,17 @@ export interface ExpiredBarriers {
  * permanently.
  */
 async function clearExpiredBarriers(
-  { calls, scope: ownScope }: ScopedGcClient,
+  { calls, scope: clientScope }: ScopedGcClient,
   { scoped, global }: ExpiredBarriers,
   callPd: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
 ): Promise<void> {
-  const excess = [
-    ...scoped.map((barrier) => ({ ...barrier, scope: ownScope })),
-    ...global.map((barrier) => ({ ...barrier, scope: { ...ownScope, isGlobal: true } })),
+  const excessBarriers = [
+    ...scoped.map((barrier) => ({ ...barrier, scope: clientScope })),
+    ...global.map((barrier) => ({ ...barrier, scope: { ...clientScope, isGlobal: true } })),
   ].sort((a, b) => Number(a.ts - b.ts)).slice(0, -MAX_EXPIRED_BARRIERS);
-  for (let offset = 0; offset < excess.length; offset += DELETE_CONCURRENCY) {
+  for (let offset = 0; offset < excessBarriers.length; offset += DELETE_CONCURRENCY) {
     const results = await Promise.allSettled(
-      excess.slice(offset, offset + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
+      excessBarriers.slice(offset, offset + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
         const deleted = await callPd((call) => calls.deleteBarrier(name, scope, call));
         // The owner may have renewed the barrier since it was listed. PD has no conditional delete, so
         // restore it.
@@ -250,31 +250,34 @@ async function clearExpiredBarriers(
   }
 }
 
-export interface GcSpaceOptions {
+export interface LockScannerOptions {
   readonly hasKeyspace: boolean;
   /** The client's region cache and lock resolver, which cover its keyspace, or all keys on API V1. */
-  readonly clientSpace: LockScanDependencies;
+  readonly clientDeps: LockScanDependencies;
   /** Creates a region cache and a lock resolver for another key codec. */
   readonly open: (keys: ApiKeyCodec) => LockScanDependencies & { close(): void };
 }
 
-export function gcSpaceOf({ hasKeyspace, clientSpace, open }: GcSpaceOptions, state: PdGcState): GcSpace {
+export function createLockScanner(
+  { hasKeyspace, clientDeps, open }: LockScannerOptions,
+  state: PdGcState,
+): LockScanner {
   if (!hasKeyspace || state.keyspaceId !== undefined) {
-    return { routing: clientSpace.routing, locks: clientSpace.locks, ranges: [ALL_KEYS], close: () => {} };
+    return { routing: clientDeps.routing, locks: clientDeps.locks, ranges: [ALL_KEYS], close: () => {} };
   }
   // The unified GC safe point covers all keyspaces. Use API V1 keys, which V2 stores accept for ScanLock and
   // ResolveLock (`scan_lock` and `sched_txn_command` in TiKV's `src/storage/mod.rs`). Keyspaces with
   // keyspace-level GC are included, because stores without that feature apply the unified GC safe point to
   // them.
   const { routing, locks, close } = open(v1Codec("txn"));
-  return { routing, locks, ranges: SHARED_RANGES, close };
+  return { routing, locks, ranges: UNIFIED_GC_RANGES, close };
 }
 
 /**
  * The transactional ranges on API V2: TiDB's `m` and `t`, and the keyspaces under `x` (`parse_key_mode` in
  * TiKV's `components/api_version/src/api_v2.rs`).
  */
-const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].map((
+const UNIFIED_GC_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].map((
   [start = "", end = ""],
 ) => ({ start: utf8Encode(start), end: utf8Encode(end) }));
 
@@ -285,8 +288,8 @@ const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].
 const MAX_EXPIRED_BARRIERS = 32;
 const DELETE_CONCURRENCY = 16;
 
-const ACTION = "collect garbage up to";
-const KEEP_SCHEMA = schema.object<GcRetention>({
+const ACTION_TEXT = "collect garbage up to";
+const RETENTION_SCHEMA = schema.object<GcRetention>({
   keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required(),
 });
 const GC_OPTIONS_SCHEMA = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({

@@ -84,9 +84,9 @@ export async function acquireGcBarrier(
     // Keep the client from becoming idle: it would stop refreshing the PD members, and renewals could miss a
     // leader change.
     const idleDetector = session.running?.idleDetector;
-    if (idleDetector !== undefined && !ref.ended.signal.aborted) {
+    if (idleDetector !== undefined && !ref.controller.signal.aborted) {
       idleDetector.hold();
-      ref.ended.signal.addEventListener("abort", () => idleDetector.release());
+      ref.controller.signal.addEventListener("abort", () => idleDetector.release());
     }
     return new HistoryHandle(context, ref, { isNamed: name !== undefined });
   });
@@ -114,7 +114,7 @@ class HistoryHandle implements GcBarrierHandle {
   }
 
   get signal(): AbortSignal {
-    return this.#ref.ended.signal;
+    return this.#ref.controller.signal;
   }
 
   advance(ts: Timestamp): void {
@@ -161,7 +161,7 @@ class HistoryHandle implements GcBarrierHandle {
       this.signal.throwIfAborted();
     } finally {
       barriers.drop(this.#ref);
-      this.#ref.ended.abort(new TikvError("closed", `GC barrier "${this.name}" was detached`));
+      this.#ref.controller.abort(new TikvError("closed", `GC barrier "${this.name}" was detached`));
     }
   }
 
@@ -170,7 +170,7 @@ class HistoryHandle implements GcBarrierHandle {
     const isCollected = this.signal.reason instanceof SnapshotTooOldError;
     if (isCollected || this.#ref.outlivesClient || session.closing.aborted) return;
     const hasOtherRefs = barriers.drop(this.#ref);
-    this.#ref.ended.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
+    this.#ref.controller.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
     if (hasOtherRefs && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
     await runOperation(admittedSession(session), start, async (operation) => {

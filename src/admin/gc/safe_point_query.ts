@@ -29,7 +29,7 @@ export function createSafePointQuery(
     await previousRequest;
     const deadline = Deadline.after(clock, TIMEOUT_MS, closing);
     const waitMs = sentAt + INTERVAL_MS - clock.now();
-    if (waitMs > 0) await deadline.sleep(waitMs, ACTION);
+    if (waitMs > 0) await deadline.sleep(waitMs, ACTION_TEXT);
     nextRequest = undefined;
     sentAt = clock.now();
     const operation = new Operation("gc.safePoint", { deadline, environment, observer: observe });
@@ -42,10 +42,10 @@ export function createSafePointQuery(
       // This promise only serializes the requests; callers receive the error through `nextRequest`.
       previousRequest = nextRequest.catch(() => {});
     }
-    return deadline.race(nextRequest, ACTION);
+    return deadline.race(nextRequest, ACTION_TEXT);
   };
 }
 
-const ACTION = "read the GC safe point";
+const ACTION_TEXT = "read the GC safe point";
 const INTERVAL_MS = 100;
 const TIMEOUT_MS = 10_000;

@@ -33,7 +33,7 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
    * The oldest transaction safe point that the GC safe point has not reached, and when this process first
    * observed it.
    */
-  let pending: { readonly ts: Timestamp; readonly seenAt: number } | undefined;
+  let pendingRun: { readonly ts: Timestamp; readonly observedAt: number } | undefined;
   const pause = new Sleeper(clock, { background: true });
   for (let { delayMs } = schedule;;) {
     await pause.wait(delayMs, signal);
@@ -51,12 +51,13 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
         continue;
       }
       const ageMs = physicalMsOf(await client.pd.timestamp({ signal })) - physicalMsOf(txnSafePoint);
-      if (pending === undefined || gcSafePoint >= pending.ts) {
-        pending = gcSafePoint < txnSafePoint ? { ts: txnSafePoint, seenAt: clock.now() } : undefined;
+      if (pendingRun === undefined || gcSafePoint >= pendingRun.ts) {
+        pendingRun = gcSafePoint < txnSafePoint ? { ts: txnSafePoint, observedAt: clock.now() } : undefined;
       }
       // Short-lived processes may repeatedly advance the transaction safe point and exit before advancing the
-      // GC safe point. Run GC if the GC safe point has lagged for `ABANDONED_MS`.
-      const isAbandoned = pending !== undefined && clock.now() - pending.seenAt >= ABANDONED_MS;
+      // GC safe point. Run GC if the GC safe point has lagged for `ABANDONED_AFTER_MS`.
+      const isAbandoned = pendingRun !== undefined &&
+        clock.now() - pendingRun.observedAt >= ABANDONED_AFTER_MS;
       if (ageMs < keepMs + everyMs && !isAbandoned) {
         delayMs = Math.min(everyMs, keepMs + everyMs - ageMs) + jitterMs;
         continue;
@@ -83,16 +84,18 @@ export async function isManagedByTidb(
   pd: Pd,
   { keyspaceId, signal }: { readonly keyspaceId: number | undefined; readonly signal?: AbortSignal },
 ): Promise<boolean> {
-  const key = keyspaceId === undefined ? SCHEMA_VERSION : `${KEYSPACES}${keyspaceId}${SCHEMA_VERSION}`;
+  const key = keyspaceId === undefined
+    ? TIDB_SCHEMA_VERSION_KEY
+    : `${TIDB_KEYSPACES_PREFIX}${keyspaceId}${TIDB_SCHEMA_VERSION_KEY}`;
   if (await pd.storage.get(key, { signal }) !== undefined) return true;
   if (keyspaceId !== undefined) return false;
   // TiKV applies the unified GC safe point to every keyspace.
-  for (let { start, end } = toRange({ prefix: KEYSPACES });;) {
+  for (let { start, end } = toRange({ prefix: TIDB_KEYSPACES_PREFIX });;) {
     const { entries, hasMore } = await pd.storage.list({ start, end }, { limit: PAGE_ENTRIES, signal });
-    if (entries.some((entry) => utf8Decode(entry.key).endsWith(SCHEMA_VERSION))) return true;
-    const last = entries.at(-1);
-    if (!hasMore || last === undefined) return false;
-    start = keyAfter(last.key);
+    if (entries.some((entry) => utf8Decode(entry.key).endsWith(TIDB_SCHEMA_VERSION_KEY))) return true;
+    const lastEntry = entries.at(-1);
+    if (!hasMore || lastEntry === undefined) return false;
+    start = keyAfter(lastEntry.key);
   }
 }
 
@@ -100,11 +103,11 @@ export async function isManagedByTidb(
  * TiDB's `DDLGlobalSchemaVersion`, and the etcd prefix of keyspace-scoped TiDB clusters (PD's
  * `absolute_key_path.go`).
  */
-const SCHEMA_VERSION = "/tidb/ddl/global_schema_version";
-const KEYSPACES = "/keyspaces/tidb/";
+const TIDB_SCHEMA_VERSION_KEY = "/tidb/ddl/global_schema_version";
+const TIDB_KEYSPACES_PREFIX = "/keyspaces/tidb/";
 const PAGE_ENTRIES = 256;
 /**
  * How long until an unfinished GC run counts as abandoned: three times the default `waitMs`. If that run is
  * merely slow, a second run only repeats its work.
  */
-const ABANDONED_MS = 300_000;
+const ABANDONED_AFTER_MS = 300_000;

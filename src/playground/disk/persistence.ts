@@ -28,7 +28,7 @@ export class Persistence {
   readonly #directory: DataDirectory;
   /** The log records that follow the identity record. */
   readonly #records: Iterable<Uint8Array>;
-  readonly #pending = new ProtoWriter(PENDING_CHUNK_BYTES);
+  readonly #pendingRecord = new ProtoWriter(PENDING_CHUNK_BYTES);
   #tables: readonly DiskTable[] = [];
   #dataPolls: readonly (() => void)[] = [];
   #allPolls: readonly (() => void)[] = [];
@@ -44,7 +44,7 @@ export class Persistence {
     const records = this.#records = directory.wal.read();
     const { value: identityRecord } = records.next();
     if (identityRecord === undefined) throw new Error("the log has no records");
-    this.config = resumedConfig(options, IDENTITY.read(new ProtoReader(identityRecord)));
+    this.config = configForExisting(options, IDENTITY.read(new ProtoReader(identityRecord)));
   }
 
   /** Locks the directory and reads its identity record. */
@@ -70,7 +70,7 @@ export class Persistence {
     } catch (error) {
       throw directoryError("open", this.config.dataDir, error);
     }
-    const log: DiskLog = (write) => this.#tryWrite(() => write(this.#pending));
+    const log: DiskLog = (write) => this.#tryWrite(() => write(this.#pendingRecord));
     const startLogging = (tables: readonly DiskTable[]): (() => void)[] =>
       tables.flatMap((table) => table.startLogging(log) ?? []);
     this.#dataPolls = startLogging(stored.dataTables);
@@ -86,7 +86,7 @@ export class Persistence {
       this.#directory.claim();
       if (!this.#directory.isNew) return this.#append(this.#allPolls);
       for (const poll of this.#allPolls) poll();
-      this.#pending.reset();
+      this.#pendingRecord.reset();
       this.#directory.wal.rewrite(this.#snapshot());
     });
     if (this.#phase.kind === "failed") throw this.#phase.error;
@@ -100,11 +100,11 @@ export class Persistence {
   }
 
   /** Wraps a service so that pending changes are logged before each message it sends. */
-  guard(service: Service): Service {
+  wrapService(service: Service): Service {
     return (call) => {
       // Clients do not retry UNKNOWN from PD, so the caller gets the storage error instead of a timeout.
-      const rejection = this.#rejection(GRPC.UNKNOWN);
-      if (rejection === undefined) return service(this.#guardCall(call));
+      const rejection = this.#rejectionStatus(GRPC.UNKNOWN);
+      if (rejection === undefined) return service(this.#wrapCall(call));
       call.end(rejection);
       return { onMessage: () => {} };
     };
@@ -133,13 +133,13 @@ export class Persistence {
     }
   }
 
-  #guardCall(call: ServerCall): ServerCall {
+  #wrapCall(call: ServerCall): ServerCall {
     const polls = DATA_PATH.test(call.path) ? this.#dataPolls : this.#allPolls;
     const commit = (): ServerStatus | undefined => {
       this.#commit(polls);
       // The request was executed and may be in the log. Clients treat a write that fails with INTERNAL as
       // undetermined.
-      return this.#rejection(GRPC.INTERNAL);
+      return this.#rejectionStatus(GRPC.INTERNAL);
     };
     return {
       path: call.path,
@@ -159,7 +159,7 @@ export class Persistence {
     };
   }
 
-  #rejection(failureCode: number): ServerStatus | undefined {
+  #rejectionStatus(failureCode: number): ServerStatus | undefined {
     const phase = this.#phase;
     if (phase.kind === "open") return undefined;
     if (phase.kind === "failed") return { code: failureCode, message: phase.error.message };
@@ -172,9 +172,9 @@ export class Persistence {
 
   #append(polls: readonly (() => void)[]): void {
     for (const poll of polls) poll();
-    if (this.#pending.length === 0 || this.#phase.kind === "failed") return;
+    if (this.#pendingRecord.length === 0 || this.#phase.kind === "failed") return;
     const { wal } = this.#directory;
-    wal.append(this.#pending.finish());
+    wal.append(this.#pendingRecord.finish());
     if (wal.needsCompaction) wal.rewrite(this.#snapshot());
   }
 
@@ -213,9 +213,9 @@ function directoryError(action: "open" | "write to", dataDir: string | undefined
 }
 
 /** The options that are fixed when a data directory is created. They are the first record of its log. */
-export type Identity = Pick<PlaygroundConfig, "clusterId" | "apiVersion" | "stores" | "replicas">;
+export type ClusterIdentity = Pick<PlaygroundConfig, "clusterId" | "apiVersion" | "stores" | "replicas">;
 
-const IDENTITY: RecordCodec<Identity> = struct<Identity>({
+const IDENTITY: RecordCodec<ClusterIdentity> = struct<ClusterIdentity>({
   clusterId: U64,
   apiVersion: enumCodec({ v1: 0, v1ttl: 1, v2: 2 }),
   stores: UINT,
@@ -232,9 +232,9 @@ function newConfig(options: PlaygroundOptions): PlaygroundConfig {
 /**
  * Resolves the options for an existing directory. Throws if an explicit option differs from its stored value.
  */
-function resumedConfig(options: PlaygroundOptions, stored: Identity): PlaygroundConfig {
+function configForExisting(options: PlaygroundOptions, stored: ClusterIdentity): PlaygroundConfig {
   const requested = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
-  for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {
+  for (const [name, label] of Object.entries(OPTION_LABELS) as [keyof ClusterIdentity, string][]) {
     if (options[name] === undefined || requested[name] === stored[name]) continue;
     throw new RangeError(
       `it was created with ${label} ${stored[name]}, not ${requested[name]}; ` +
@@ -244,7 +244,7 @@ function resumedConfig(options: PlaygroundOptions, stored: Identity): Playground
   return resolveConfig({ ...options, ...stored });
 }
 
-const LABELS: Readonly<Record<keyof Identity, string>> = {
+const OPTION_LABELS: Readonly<Record<keyof ClusterIdentity, string>> = {
   clusterId: "cluster ID",
   apiVersion: "API version",
   stores: "store count",

@@ -7,8 +7,8 @@ import { isShared, type LastChange, type Lock, type LockRecord, type Write } fro
 import type { Buckets, ClusterMode, StoreState } from "../state/cluster.ts";
 import type { GcBarrier, GcState } from "../state/gc_states.ts";
 import type { Keyspace } from "../state/keyspaces.ts";
-import type { MetaEntry, MetaEvent } from "../state/meta_storage.ts";
-import type { StoredRaw } from "../state/raw_engine.ts";
+import type { MetaEvent, MetaKeyValue } from "../state/meta_storage.ts";
+import type { StoredRawValue } from "../state/raw_engine.ts";
 import type { RawChange } from "../state/raw_log.ts";
 import type { Peer, Region } from "../state/regions.ts";
 import {
@@ -108,7 +108,7 @@ export const WRITE: RecordCodec<Write> = struct<Write>({
   txnSource: U64,
 });
 
-export const RAW_VALUE: RecordCodec<StoredRaw> = struct<StoredRaw>({
+export const RAW_VALUE: RecordCodec<StoredRawValue> = struct<StoredRawValue>({
   value: VALUE,
   expiresAt: optional(U64),
 });
@@ -149,7 +149,7 @@ export const KEYSPACE: RecordCodec<Keyspace> = struct<Keyspace>({
   config: json(),
 });
 
-export const META_ENTRY: RecordCodec<MetaEntry> = struct<MetaEntry>({
+export const META_ENTRY: RecordCodec<MetaKeyValue> = struct<MetaKeyValue>({
   key: BYTES,
   value: BYTES,
   createRevision: U64,

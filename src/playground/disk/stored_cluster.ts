@@ -8,13 +8,13 @@ import { physicalOf } from "../mvcc/records.ts";
 import { SortedMap } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { GcBarrier } from "../state/gc_states.ts";
-import type { ColumnFamily, StoredRaw } from "../state/raw_engine.ts";
-import type { SavedScheduling } from "../state/scheduling.ts";
+import type { ColumnFamily, StoredRawValue } from "../state/raw_engine.ts";
+import type { SerializedScheduling } from "../state/scheduling.ts";
 import type { WatchedMap } from "../watched_map.ts";
 import { BYTES, json, U64, UINT, UNIT_KEY, VALUE } from "./codecs.ts";
 import type { BarrierKey, Counters, StoredStore } from "./rows.ts";
 import * as rows from "./rows.ts";
-import { type DiskTable, type Rows, table } from "./table.ts";
+import { defineTable, type DiskTable, type Rows } from "./table.ts";
 
 export class StoredCluster {
   /** The tables that any request can change. */
@@ -34,47 +34,50 @@ export class StoredCluster {
     const { mvcc, meta, gc, scheduling } = cluster;
     const { cfs } = mvcc;
     this.dataTables = [
-      table(1, [UNIT_KEY, rows.COUNTERS], {
+      defineTable(1, [UNIT_KEY, rows.COUNTERS], {
         entries: () => [[null, this.#counters()]],
         restore: (_, counters) => this.#restoredCounters = counters,
       }),
-      table(2, [BYTES, rows.LOCK_RECORD], sortedRows(cfs.locks)),
-      table(3, [rows.VERSION_KEY, rows.WRITE], {
+      defineTable(2, [BYTES, rows.LOCK_RECORD], sortedRows(cfs.locks)),
+      defineTable(3, [rows.VERSION_KEY, rows.WRITE], {
         entries: () => cfs.writesIn(ALL_KEYS),
         restore: ({ key, ts }, write) => cfs.apply([{ column: "write", key, commitTs: ts, write }]),
         watch: (listener) => cfs.onWrite = listener,
       }),
-      table(4, [rows.VERSION_KEY, VALUE], {
+      defineTable(4, [rows.VERSION_KEY, VALUE], {
         entries: () => cfs.valuesIn(ALL_KEYS),
         restore: ({ key, ts }, value) => cfs.apply([{ column: "default", key, startTs: ts, value }]),
         watch: (listener) => cfs.onValue = listener,
       }),
-      table(5, [BYTES, rows.RAW_VALUE], rawRows(cluster, "default")),
-      table(6, [BYTES, rows.RAW_VALUE], rawRows(cluster, "lock")),
-      table(7, [BYTES, rows.RAW_VALUE], rawRows(cluster, "write")),
-      table(8, [BYTES, rows.RAW_CHANGE], sortedRows(cluster.rawLog.latest)),
-      table(9, [BYTES, rows.REGION], sortedRows(cluster.regions.byStart)),
-      table(10, [U64, rows.BUCKETS], watchedRows(cluster.buckets)),
-      table(11, [U64, U64], watchedRows(mvcc.flashbacks)),
-      table(12, [UINT, rows.KEYSPACE], watchedRows(cluster.keyspaces.all)),
-      table(13, [BYTES, rows.META_ENTRY], sortedRows(meta.entries)),
-      table(14, [UINT, rows.META_EVENT], watchedRows(meta.history)),
-      table(15, [BYTES, BYTES], sortedRows(this.#legacyEtcd)),
+      defineTable(5, [BYTES, rows.RAW_VALUE], rawRows(cluster, "default")),
+      defineTable(6, [BYTES, rows.RAW_VALUE], rawRows(cluster, "lock")),
+      defineTable(7, [BYTES, rows.RAW_VALUE], rawRows(cluster, "write")),
+      defineTable(8, [BYTES, rows.RAW_CHANGE], sortedRows(cluster.rawLog.latest)),
+      defineTable(9, [BYTES, rows.REGION], sortedRows(cluster.regions.byStart)),
+      defineTable(10, [U64, rows.BUCKETS], watchedRows(cluster.buckets)),
+      defineTable(11, [U64, U64], watchedRows(mvcc.flashbacks)),
+      defineTable(12, [UINT, rows.KEYSPACE], watchedRows(cluster.keyspaces.all)),
+      defineTable(13, [BYTES, rows.META_ENTRY], sortedRows(meta.entries)),
+      defineTable(14, [UINT, rows.META_EVENT], watchedRows(meta.history)),
+      defineTable(15, [BYTES, BYTES], sortedRows(this.#legacyEtcd)),
     ];
     this.pdTables = [
-      table(16, [U64, rows.STORE], { entries: () => cluster.stores, restore: restoreInto(this.stores) }),
-      table(17, [UINT, rows.SAFE_POINTS], {
-        entries: () => gc.states,
-        restore: (keyspaceId, safePoints) => Object.assign(gc.of(keyspaceId), safePoints),
+      defineTable(16, [U64, rows.STORE], {
+        entries: () => cluster.stores,
+        restore: restoreInto(this.stores),
       }),
-      table(18, [rows.BARRIER_KEY, rows.BARRIER], {
+      defineTable(17, [UINT, rows.SAFE_POINTS], {
+        entries: () => gc.states,
+        restore: (keyspaceId, safePoints) => Object.assign(gc.getOrCreate(keyspaceId), safePoints),
+      }),
+      defineTable(18, [rows.BARRIER_KEY, rows.BARRIER], {
         entries: () => barriersOf(cluster),
         restore: ({ keyspaceId, id }, barrier) =>
           restoreInto(gc.barriersOf(keyspaceId ?? "global"))(id, barrier && { id, ...barrier }),
       }),
-      table(19, [UNIT_KEY, json<SavedScheduling>()], {
-        entries: () => [[null, scheduling.saved()]],
-        restore: (_, saved) => saved && scheduling.restore(saved),
+      defineTable(19, [UNIT_KEY, json<SerializedScheduling>()], {
+        entries: () => [[null, scheduling.serialize()]],
+        restore: (_, savedScheduling) => savedScheduling && scheduling.restore(savedScheduling),
       }),
     ];
   }
@@ -84,8 +87,8 @@ export class StoredCluster {
     if (this.#restoredCounters === undefined) throw new Error("the log has no counters");
     const { regions, meta } = this.#cluster;
     regions.reindex();
-    meta.resume(this.#restoredCounters.metaRevision, this.#restoredCounters.oldestMetaRevision);
-    this.#cluster.resume(this.#restoredCounters);
+    meta.restoreRevisions(this.#restoredCounters.metaRevision, this.#restoredCounters.oldestMetaRevision);
+    this.#cluster.restoreCounters(this.#restoredCounters);
     this.#physicalMs = this.#restoredCounters.physicalMs;
   }
 
@@ -107,7 +110,7 @@ export class StoredCluster {
   #counters(): Counters {
     const { services, meta, lastId, knownMode, externalTimestamp } = this.#cluster;
     for (const { id } of services.groups) {
-      const physicalMs = physicalOf(services.group(id)?.oracle.highest ?? 0n);
+      const physicalMs = physicalOf(services.group(id)?.oracle.maxAllocatedTs ?? 0n);
       if (physicalMs > this.#physicalMs) this.#physicalMs = physicalMs;
     }
     return {
@@ -116,7 +119,7 @@ export class StoredCluster {
       mode: knownMode,
       externalTimestamp,
       metaRevision: meta.revision,
-      oldestMetaRevision: meta.oldestRevision,
+      oldestMetaRevision: meta.compactRevision,
     };
   }
 }
@@ -136,11 +139,11 @@ function watchedRows<K, V>(map: WatchedMap<K, V>): Rows<K, V> {
 }
 
 /** Snapshots omit expired entries. */
-function rawRows({ raw }: Cluster, family: ColumnFamily): Rows<Uint8Array, StoredRaw> {
-  const allRows = sortedRows(raw.families[family]);
+function rawRows({ raw }: Cluster, family: ColumnFamily): Rows<Uint8Array, StoredRawValue> {
+  const allRows = sortedRows(raw.cfs[family]);
   return {
     ...allRows,
-    *entries(): Iterable<readonly [Uint8Array, StoredRaw]> {
+    *entries(): Iterable<readonly [Uint8Array, StoredRawValue]> {
       for (const row of allRows.entries()) {
         if (row[1].expiresAt === undefined || raw.get(family, row[0]) !== undefined) yield row;
       }

@@ -31,7 +31,7 @@ export interface DiskTable {
 }
 
 /** Defines a table. Its ID is part of the on-disk format. */
-export function table<K, V>(
+export function defineTable<K, V>(
   id: number,
   [keys, values]: readonly [RecordCodec<K>, RecordCodec<V>],
   rows: Rows<K, V>,
@@ -49,7 +49,7 @@ export function table<K, V>(
     },
     startLogging: (log) => {
       const listener: ChangeListener<K, V> = (key, value) => log((writer) => write(writer, key, value));
-      if (rows.watch === undefined) return poller(rows, [keys, values], listener);
+      if (rows.watch === undefined) return createPoller(rows, [keys, values], listener);
       rows.watch(listener);
       return undefined;
     },
@@ -57,7 +57,7 @@ export function table<K, V>(
 }
 
 /** Returns a function that reports the rows whose encoding has changed since its last call. */
-function poller<K, V>(
+function createPoller<K, V>(
   rows: Rows<K, V>,
   [keys, values]: readonly [RecordCodec<K>, RecordCodec<V>],
   listener: ChangeListener<K, V>,

@@ -28,17 +28,17 @@ export class Downstream {
   /** The incremental scan has finished, so resolved timestamps may be sent. */
   isInitialized = false;
   /** Set by fault injection: the downstream stalls without reporting an error. */
-  isFrozen = false;
+  isStalled = false;
   /** The resolved timestamp, which never decreases. */
   resolvedTs = 0n;
-  #hasEnded = false;
+  #isStopped = false;
 
   constructor(options: DownstreamOptions) {
     this.options = options;
   }
 
   sendRows(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
-    if (this.#hasEnded || this.isFrozen) return;
+    if (this.#isStopped || this.isStalled) return;
     const selectedRows = isScan && this.options.isRaw
       ? rows
       : rows.filter((row) => passesFilter(this.options, row));
@@ -47,15 +47,15 @@ export class Downstream {
 
   /** Sends INITIALIZED, which ends the incremental scan. */
   initialize(): void {
-    if (this.#hasEnded || this.isFrozen) return;
+    if (this.#isStopped || this.isStalled) return;
     this.isInitialized = true;
     this.options.send(this.#toEvents([{ type: Event_LogType.INITIALIZED }]));
   }
 
   /** Stops the downstream. The error, if any, is its last event. */
   end(error: FeedErrorInit | undefined): void {
-    if (this.#hasEnded) return;
-    this.#hasEnded = true;
+    if (this.#isStopped) return;
+    this.#isStopped = true;
     if (error === undefined) return;
     const { regionId, requestId, send } = this.options;
     send([{ regionId, requestId, event: { case: "error", value: error } }]);

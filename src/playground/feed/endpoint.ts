@@ -26,7 +26,7 @@ import type { RawChange } from "../state/raw_log.ts";
 import { checkRegion, peerMessage, regionMessage } from "../state/region_check.ts";
 import { clampToRegion, peerOn, type Region, type RegionChange } from "../state/regions.ts";
 import { Conn, Downstream, type FeedErrorInit } from "./downstream.ts";
-import { type FeedRow, liveRows, rawRow, scanRows } from "./rows.ts";
+import { deltaRows, type FeedRow, rawRow, scanRows } from "./rows.ts";
 
 export interface CdcHost {
   readonly cluster: Cluster;
@@ -121,9 +121,9 @@ class CdcEndpoint {
       range: observedRange(request),
       send: (events) => connection.send(events),
     });
-    const current = cluster.clusterId;
-    if (connection.validatesClusterId && header?.clusterId !== current) {
-      return downstream.end({ clusterIdMismatch: { current, request: header?.clusterId ?? 0n } });
+    const clusterId = cluster.clusterId;
+    if (connection.validatesClusterId && header?.clusterId !== clusterId) {
+      return downstream.end({ clusterIdMismatch: { current: clusterId, request: header?.clusterId ?? 0n } });
     }
     const isSupportedApi = !isRaw && request.kvApi === ChangeDataRequest_KvAPI.TiDB ||
       isRaw && cluster.rules.version === "v2";
@@ -135,7 +135,7 @@ class CdcEndpoint {
     }
     const region = cluster.regions.byId(regionId);
     const peer = region === undefined ? undefined : peerOn(region, storeId);
-    if (region === undefined || peer === undefined) return downstream.end(notFound(regionId));
+    if (region === undefined || peer === undefined) return downstream.end(regionNotFound(regionId));
     if (!connection.add(downstream)) return downstream.end({ duplicateRequest: { regionId } });
     try {
       const context = create(ContextSchema, {
@@ -146,7 +146,7 @@ class CdcEndpoint {
       checkRegion(cluster, storeId, context, { isWrite: false });
     } catch (error) {
       if (!(error instanceof RaftStoreError)) throw error;
-      return this.#closeDownstream(connection, downstream, feedErrorOf(error, regionId));
+      return this.#closeDownstream(connection, downstream, toFeedError(error, regionId));
     }
     cluster.mvcc.syncMaxTs(storeId, region);
     if (!this.#trackers.has(regionId)) {
@@ -155,7 +155,7 @@ class CdcEndpoint {
     const range = clampToRegion(region, downstream.options.range);
     // A raw incremental scan covers the whole region, regardless of the requested range (`initializer.rs`).
     const rows = isRaw
-      ? cluster.rawLog.after(region, checkpointTs).map(rawRow)
+      ? cluster.rawLog.changesAfter(region, checkpointTs).map(rawRow)
       : scanRows(cluster.mvcc.cfs, range, checkpointTs);
     this.#scan(downstream, rows);
   }
@@ -170,7 +170,7 @@ class CdcEndpoint {
     }
     const size = Math.ceil(rows.length / SLOW_SCAN_BATCHES);
     for (let batch = 1; batch <= SLOW_SCAN_BATCHES; batch++) {
-      cluster.after(scanMs * batch / SLOW_SCAN_BATCHES, () => {
+      cluster.schedule(scanMs * batch / SLOW_SCAN_BATCHES, () => {
         downstream.sendRows(rows.slice((batch - 1) * size, batch * size), { isScan: true });
         if (batch === SLOW_SCAN_BATCHES) downstream.initialize();
       });
@@ -181,7 +181,7 @@ class CdcEndpoint {
     for (const downstream of connection.all()) {
       const { options } = downstream;
       if (options.requestId !== requestId || (regionId !== 0n && options.regionId !== regionId)) continue;
-      this.#closeDownstream(connection, downstream, notFound(options.regionId));
+      this.#closeDownstream(connection, downstream, regionNotFound(options.regionId));
     }
   }
 
@@ -210,9 +210,9 @@ class CdcEndpoint {
     const tick = (): void => {
       if (!isObserving) return;
       this.#advanceResolvedTs();
-      cluster.after(cluster.feedIntervalMs, tick);
+      cluster.schedule(cluster.feedIntervalMs, tick);
     };
-    cluster.after(cluster.feedIntervalMs, tick);
+    cluster.schedule(cluster.feedIntervalMs, tick);
     this.#stopObserving = () => {
       isObserving = false;
       cluster.observers.delete(observer);
@@ -228,10 +228,10 @@ class CdcEndpoint {
     if (downstreams.length === 0) return;
     // `sink_put` treats a key that starts with `r` as raw in every API version, and then fails to decode it.
     if (changes.some(({ key }) => key[0] === RAW_KEY_PREFIX)) {
-      return this.#failRegion(region.id, notFound(region.id));
+      return this.#failRegion(region.id, regionNotFound(region.id));
     }
     const { cluster } = this.#host;
-    const rows = liveRows(cluster.mvcc.cfs, changes, isOnePc);
+    const rows = deltaRows(cluster.mvcc.cfs, changes, isOnePc);
     for (const { downstream } of downstreams) {
       downstream.sendRows(rows);
       const duplicateRows = rows.filter(({ row }) =>
@@ -255,7 +255,7 @@ class CdcEndpoint {
     }
     for (const { key, value } of changes) {
       if (value === undefined) continue;
-      if (key[0] === RAW_KEY_PREFIX) return this.#failRegion(region.id, notFound(region.id));
+      if (key[0] === RAW_KEY_PREFIX) return this.#failRegion(region.id, regionNotFound(region.id));
       if (key.length < TS_BYTES) {
         throw new Panic(`called \`Result::unwrap()\` on an \`Err\` value: KeyLength`);
       }
@@ -307,9 +307,9 @@ class CdcEndpoint {
           this.#closeDownstream(connection, downstream, { congested: { regionId } });
           continue;
         }
-        if (this.#shouldInject(cluster.feedFaults.freezes)) downstream.isFrozen = true;
+        if (this.#shouldInject(cluster.feedFaults.freezes)) downstream.isStalled = true;
         const region = cluster.regions.byId(regionId);
-        if (region === undefined || !downstream.isInitialized || downstream.isFrozen) continue;
+        if (region === undefined || !downstream.isInitialized || downstream.isStalled) continue;
         const resolved = this.#trackers.get(regionId)?.resolve(range, currentTs) ?? currentTs;
         if (resolved > downstream.resolvedTs) downstream.resolvedTs = resolved;
         const group = connection.isMultiplexed ? requestId : 0n;
@@ -369,13 +369,13 @@ function observedRange({ startKey, endKey }: ChangeDataRequest): KeyRange {
 }
 
 /** CDC reports any error but NotLeader and EpochNotMatch as RegionNotFound (`into_error_event`). */
-function feedErrorOf({ error }: RaftStoreError, regionId: bigint): FeedErrorInit {
+function toFeedError({ error }: RaftStoreError, regionId: bigint): FeedErrorInit {
   if (error.notLeader !== undefined) return { notLeader: error.notLeader };
   if (error.epochNotMatch !== undefined) return { epochNotMatch: error.epochNotMatch };
-  return notFound(regionId);
+  return regionNotFound(regionId);
 }
 
-function notFound(regionId: bigint): FeedErrorInit {
+function regionNotFound(regionId: bigint): FeedErrorInit {
   return { regionNotFound: { regionId } };
 }
 

@@ -10,7 +10,7 @@ import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
 import { rawKey } from "../mvcc/lock_info.ts";
 import { isShared, type Lock, type Write } from "../mvcc/records.ts";
-import { latestPut, valueOf } from "../mvcc/versions.ts";
+import { latestPut, loadValue } from "../mvcc/versions.ts";
 import type { RawChange } from "../state/raw_log.ts";
 
 export type RowInit = MessageInitShape<typeof Event_RowSchema>;
@@ -38,24 +38,24 @@ export function passesFilter({ range, filtersLoop }: RowFilter, { key, row }: Fe
 }
 
 /** Builds the event rows for a command's writes, which must already be applied. */
-export function liveRows(
+export function deltaRows(
   cfs: ColumnFamilies,
   changes: readonly Modify[],
   isOnePc: boolean,
 ): readonly FeedRow[] {
-  const pending = new KeyMap<PendingRow>();
+  const pendingRows = new KeyMap<PendingRow>();
   for (const change of changes) {
     const { key, column } = change;
     if (column === "lock") {
       const { lock } = change;
       if (lock === undefined || isShared(lock) || (lock.kind !== "put" && lock.kind !== "delete")) continue;
-      const row = rowOf(pending, key);
+      const row = getOrCreateRow(pendingRows, key);
       Object.assign(row, prewriteRow(key, lock));
       row.hasValue ||= lock.shortValue !== undefined;
       row.oldValueTs = lock.forUpdateTs > lock.startTs ? lock.forUpdateTs : lock.startTs;
     } else if (column === "write") {
       if (change.write === undefined) continue;
-      const row = rowOf(pending, key);
+      const row = getOrCreateRow(pendingRows, key);
       const writeFields = writeRow(key, change.commitTs, change.write);
       if (writeFields === undefined) continue;
       Object.assign(row, writeFields);
@@ -64,13 +64,13 @@ export function liveRows(
         row.oldValueTs = change.commitTs - 1n;
       }
     } else if (change.value !== undefined) {
-      const row = rowOf(pending, key);
+      const row = getOrCreateRow(pendingRows, key);
       row.value = change.value;
       row.hasValue = true;
     }
   }
   const rows: FeedRow[] = [];
-  for (const [key, { hasValue, oldValueTs, ...row }] of pending) {
+  for (const [key, { hasValue, oldValueTs, ...row }] of pendingRows) {
     // Skip a rewritten lock whose value is in the default CF: this command's writes do not include the value.
     const isIncomplete = row.type === Event_LogType.PREWRITE && row.opType === Event_Row_OpType.PUT &&
       !hasValue;
@@ -96,7 +96,7 @@ export function scanRows(cfs: ColumnFamilies, range: KeyRange, checkpointTs: big
     for (const { commitTs, write } of cfs.versions(key).toReversed()) {
       if (commitTs <= checkpointTs) break;
       if (write.kind !== "put" && write.kind !== "delete") continue;
-      const value = write.kind === "put" ? valueOf(cfs, key, write) : EMPTY;
+      const value = write.kind === "put" ? loadValue(cfs, key, write) : EMPTY;
       const row: RowInit = {
         ...changeRow(key, commitTs, write),
         type: Event_LogType.COMMITTED,
@@ -145,11 +145,11 @@ interface RowFields {
 }
 
 /** All writes of a command to one key are merged into one row. */
-function rowOf(pending: KeyMap<PendingRow>, key: Uint8Array): PendingRow {
-  let row = pending.get(key);
+function getOrCreateRow(pendingRows: KeyMap<PendingRow>, key: Uint8Array): PendingRow {
+  let row = pendingRows.get(key);
   if (row === undefined) {
     row = { hasValue: false, oldValueTs: undefined };
-    pending.set(key, row);
+    pendingRows.set(key, row);
   }
   return row;
 }
@@ -193,5 +193,5 @@ function changeRow(key: Uint8Array, commitTs: bigint, write: Write): RowFields {
 
 function valueAt(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): Uint8Array {
   const version = latestPut(cfs, key, ts);
-  return version === undefined ? EMPTY : valueOf(cfs, key, version.write);
+  return version === undefined ? EMPTY : loadValue(cfs, key, version.write);
 }

@@ -3,12 +3,12 @@
 // `commands/resolve_lock*.rs`).
 
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { isPrimary, mvccInfoOf, rawKey } from "./lock_info.ts";
+import { collectMvccInfo, isPrimary, rawKey } from "./lock_info.ts";
 import { invalidTso, MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import { isShared, lockOf, withoutSharedLock, writeOfLock } from "./records.ts";
 import { cleanup } from "./rollback.ts";
-import { commitRecordOf } from "./versions.ts";
+import { getTxnCommitRecord } from "./versions.ts";
 
 /** The `commit_role` of the request. It only selects whether an error carries MVCC debug info. */
 export type CommitRole = "primary" | "secondary" | undefined;
@@ -75,7 +75,7 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
       commitTs,
       key: rawKey(key),
       minCommitTs: lock.minCommitTs,
-      mvcc: isPrimary(key, lock.primary) ? undefined : mvccInfoOf(cfs, key),
+      mvcc: isPrimary(key, lock.primary) ? undefined : collectMvccInfo(cfs, key),
     });
   }
   const remainingLocks = isShared(record) ? withoutSharedLock(record, startTs) : undefined;
@@ -89,13 +89,13 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
 /** Handles a commit whose lock is missing: throws TxnLockNotFound unless the key is already committed. */
 function checkCommitted(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: CommitRole): void {
   const { startTs, cfs } = txn;
-  const record = commitRecordOf(cfs, key, startTs);
+  const record = getTxnCommitRecord(cfs, key, startTs);
   if (record.kind === "own" && record.write.kind !== "rollback") return;
   throw new MvccError({
     kind: "lock-not-found",
     startTs,
     commitTs,
     key: rawKey(key),
-    mvcc: role === "secondary" ? mvccInfoOf(cfs, key) : undefined,
+    mvcc: role === "secondary" ? collectMvccInfo(cfs, key) : undefined,
   });
 }

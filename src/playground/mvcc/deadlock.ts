@@ -85,9 +85,9 @@ export class DetectTable {
     const stack = [edge.waitFor];
     const waiterOf = new Map<bigint, bigint | undefined>([[edge.waitFor, undefined]]);
     for (let current = stack.pop(); current !== undefined; current = stack.pop()) {
-      for (const [next, nextEdge] of this.#liveEdges(current, now)) {
+      for (const [next, nextEdge] of this.#unexpiredEdges(current, now)) {
         if (next === edge.txn) {
-          const lastEntry = entryOf(current, next, nextEdge);
+          const lastEntry = edgeToEntry(current, next, nextEdge);
           return {
             keyHash: lastEntry.keyHash ?? 0n,
             waitChain: [...this.#waitChainTo(current, waiterOf), lastEntry, toWaitForEntry(edge)],
@@ -101,7 +101,7 @@ export class DetectTable {
     return undefined;
   }
 
-  #liveEdges(txn: bigint, now: number): [bigint, Edge][] {
+  #unexpiredEdges(txn: bigint, now: number): [bigint, Edge][] {
     const edges = this.#waitForMap.get(txn);
     if (edges === undefined) return [];
     for (const [waitFor, { lastDetectTime }] of edges) {
@@ -117,7 +117,7 @@ export class DetectTable {
     let current = end;
     for (let waiter = waiterOf.get(current); waiter !== undefined; waiter = waiterOf.get(current)) {
       const edge = this.#waitForMap.get(waiter)?.get(current);
-      if (edge !== undefined) chain.push(entryOf(waiter, current, edge));
+      if (edge !== undefined) chain.push(edgeToEntry(waiter, current, edge));
       current = waiter;
     }
     return chain.reverse();
@@ -128,7 +128,7 @@ export function toWaitForEntry({ txn, waitFor, key, keyHash, resourceGroupTag }:
   return { txn, waitForTxn: waitFor, key, keyHash, resourceGroupTag };
 }
 
-function entryOf(txn: bigint, waitForTxn: bigint, { keys, resourceGroupTag }: Edge): WaitForEntryInit {
+function edgeToEntry(txn: bigint, waitForTxn: bigint, { keys, resourceGroupTag }: Edge): WaitForEntryInit {
   const firstKey = keys[0];
   return {
     txn,

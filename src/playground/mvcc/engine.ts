@@ -12,7 +12,7 @@ import { LockManager } from "./lock_manager.ts";
 import { type CheckMaxTs, MaxTimestamp, type MaxTsUpdate } from "./max_timestamp.ts";
 import { MvccTxn } from "./mvcc_txn.ts";
 import { losePessimisticLocks } from "./pessimistic_lock.ts";
-import { oldestLock } from "./read.ts";
+import { minLockTs } from "./read.ts";
 
 export interface MvccEngineOptions {
   readonly clock: Clock;
@@ -63,24 +63,24 @@ export class MvccEngine {
    * `max-drift` allowance.
    */
   begin(storeId: bigint, startTs: bigint, { isExact = false }: { readonly isExact?: boolean } = {}): MvccTxn {
-    return new MvccTxn(this.cfs, this.#storeOf(storeId).maxTs, startTs, isExact);
+    return new MvccTxn(this.cfs, this.#getStoreState(storeId).maxTs, startTs, isExact);
   }
 
   /** Applies a command's writes and wakes the lock waiters. */
   apply(storeId: bigint, txn: MvccTxn): void {
     this.cfs.apply(txn.changes);
     this.lockManager.onAcquired(storeId, txn.newLocks);
-    this.lockManager.onReleased(storeId, txn.released);
+    this.lockManager.onReleased(storeId, txn.releasedLocks);
   }
 
   /** Updates max_ts for a read, so that a later async commit or 1PC commits above the read timestamp. */
   updateMaxTs(storeId: bigint, update: MaxTsUpdate): void {
-    this.#storeOf(storeId).maxTs.update(update);
+    this.#getStoreState(storeId).maxTs.update(update);
   }
 
   /** Updates max_ts with a timestamp from PD, which needs no validation. */
   raiseMaxTs(storeId: bigint, ts: bigint): void {
-    this.#storeOf(storeId).maxTs.raise(ts);
+    this.#getStoreState(storeId).maxTs.raise(ts);
   }
 
   /**
@@ -88,7 +88,7 @@ export class MvccEngine {
    * precede any commit timestamp that is derived from max_ts.
    */
   syncMaxTs(storeId: bigint, { id, version, term }: LeaderTerm): void {
-    const { syncedTerms, maxTs } = this.#storeOf(storeId);
+    const { syncedTerms, maxTs } = this.#getStoreState(storeId);
     const syncedTerm = syncedTerms.get(id);
     if (syncedTerm !== undefined && syncedTerm.version === version && syncedTerm.term === term) return;
     syncedTerms.set(id, { id, version, term });
@@ -96,7 +96,7 @@ export class MvccEngine {
   }
 
   txnStatusCache(storeId: bigint): StoreTxnStatusCache {
-    return this.#storeOf(storeId).txnStatusCache;
+    return this.#getStoreState(storeId).txnStatusCache;
   }
 
   nextTs(): bigint {
@@ -106,8 +106,8 @@ export class MvccEngine {
   /** The largest timestamp at which any replica can serve a stale read of the range. */
   resolvedTs(range: KeyRange): bigint {
     const now = this.#nextTs();
-    const oldest = oldestLock(this.cfs, range);
-    return oldest === undefined || oldest > now ? now : oldest - 1n;
+    const oldestLockTs = minLockTs(this.cfs, range);
+    return oldestLockTs === undefined || oldestLockTs > now ? now : oldestLockTs - 1n;
   }
 
   /** Removes the versions that no snapshot at or after the safe point can read, and returns their number. */
@@ -120,7 +120,7 @@ export class MvccEngine {
     losePessimisticLocks(this.cfs, range);
   }
 
-  #storeOf(storeId: bigint): StoreTxnState {
+  #getStoreState(storeId: bigint): StoreTxnState {
     let state = this.#stores.get(storeId);
     if (state === undefined) {
       state = {
@@ -143,7 +143,7 @@ const STATUS_CACHE_TTL_MS = 30_000;
  */
 export class StoreTxnStatusCache {
   readonly #clock: Clock;
-  readonly #committed = new Map<bigint, { readonly commitTs: bigint; readonly addedAt: number }>();
+  readonly #entries = new Map<bigint, { readonly commitTs: bigint; readonly addedAt: number }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -151,15 +151,15 @@ export class StoreTxnStatusCache {
 
   add(startTs: bigint, commitTs: bigint): void {
     const now = this.#clock.now();
-    this.#committed.delete(startTs);
-    this.#committed.set(startTs, { commitTs, addedAt: now });
-    for (const [oldest, { addedAt }] of this.#committed) {
+    this.#entries.delete(startTs);
+    this.#entries.set(startTs, { commitTs, addedAt: now });
+    for (const [oldestLockTs, { addedAt }] of this.#entries) {
       if (now - addedAt < STATUS_CACHE_TTL_MS) break;
-      this.#committed.delete(oldest);
+      this.#entries.delete(oldestLockTs);
     }
   }
 
   commitTs(startTs: bigint): bigint | undefined {
-    return this.#committed.get(startTs)?.commitTs;
+    return this.#entries.get(startTs)?.commitTs;
   }
 }

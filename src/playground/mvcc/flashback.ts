@@ -11,7 +11,7 @@ import { invalidTso, MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import { isShared, lockOf, makeLock, makeWrite, MAX_TS, type Write, writeOfLock } from "./records.ts";
 import { rollbackLock, rollbackSharedLock } from "./rollback.ts";
-import { latestPut, valueOf } from "./versions.ts";
+import { latestPut, loadValue } from "./versions.ts";
 
 export interface FlashbackRequest {
   readonly range: KeyRange;
@@ -38,7 +38,7 @@ export function prepareFlashback(txn: MvccTxn, { range, version, startTs }: Flas
   if (firstKey === undefined || txn.lock(firstKey) !== undefined) return;
   const oldVersion = latestPut(txn.cfs, firstKey, version);
   if (oldVersion !== undefined && oldVersion.write.shortValue === undefined) {
-    txn.putValue(firstKey, startTs, valueOf(txn.cfs, firstKey, oldVersion.write));
+    txn.putValue(firstKey, startTs, loadValue(txn.cfs, firstKey, oldVersion.write));
   }
   txn.putLock(
     firstKey,
@@ -97,7 +97,7 @@ function rewriteOldVersion(txn: MvccTxn, key: Uint8Array, version: bigint, start
   const oldVersion = latestPut(txn.cfs, key, version);
   if (oldVersion === undefined) return makeWrite({ kind: "delete", startTs });
   if (oldVersion.write.shortValue === undefined) {
-    txn.putValue(key, startTs, valueOf(txn.cfs, key, oldVersion.write));
+    txn.putValue(key, startTs, loadValue(txn.cfs, key, oldVersion.write));
   }
   return makeWrite({ kind: "put", startTs, shortValue: oldVersion.write.shortValue });
 }

@@ -38,8 +38,8 @@ export function checkTsConflict(key: Uint8Array, record: LockRecord, view: ReadV
   if (record.startTs > ts || record.minCommitTs > ts || bypassLocks.has(record.startTs)) return;
   // A read at MAX_TS may ignore a 2PC primary lock, because the transaction has not committed yet. An async
   // commit or 1PC transaction may already be committed.
-  const isUndecidedPrimary = equalBytes(rawKey(key), record.primary) && !record.usesAsyncCommit &&
+  const isUncommittedPrimary = equalBytes(rawKey(key), record.primary) && !record.usesAsyncCommit &&
     !record.usesOnePc;
-  if (ts === MAX_TS && isUndecidedPrimary) return;
+  if (ts === MAX_TS && isUncommittedPrimary) return;
   throw keyIsLocked(key, record);
 }

@@ -50,7 +50,7 @@ export function isPrimary(encoded: Uint8Array, primary: Uint8Array): boolean {
  * Converts a lock record to `LockInfo`. Shared locks go in the `shared_lock_infos` of a wrapper without a
  * start timestamp.
  */
-export function lockInfoOf(key: Uint8Array, record: LockRecord): LockInfoInit {
+export function toLockInfo(key: Uint8Array, record: LockRecord): LockInfoInit {
   if (!isShared(record)) return singleLockInfo(rawKey(key), record);
   const userKey = rawKey(key);
   return {
@@ -61,7 +61,7 @@ export function lockInfoOf(key: Uint8Array, record: LockRecord): LockInfoInit {
 }
 
 export function keyIsLocked(key: Uint8Array, record: LockRecord): MvccError {
-  return new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
+  return new MvccError({ kind: "locked", lock: toLockInfo(key, record) });
 }
 
 /** The WriteConflict error for a transaction that conflicts with `conflictingTxn` on an encoded key. */
@@ -95,7 +95,10 @@ function singleLockInfo(key: Uint8Array, lock: Lock): LockInfoInit {
 }
 
 /** The lock, writes and values of a key, for debugging (`MvccInfo::into_proto`). */
-export function mvccInfoOf(cfs: ColumnFamilies, key: Uint8Array): MessageInitShape<typeof MvccInfoSchema> {
+export function collectMvccInfo(
+  cfs: ColumnFamilies,
+  key: Uint8Array,
+): MessageInitShape<typeof MvccInfoSchema> {
   const record = cfs.lock(key);
   const lock = record !== undefined && isShared(record) ? [...record.locks.values()][0] : record;
   return {

@@ -56,7 +56,7 @@ export class LockManager {
         timer: undefined,
         legacyWakeUpIndex: undefined,
       };
-      this.#queueOf(request).push(waiter);
+      this.#getOrCreateQueue(request).push(waiter);
       waiter.timer = this.#clock.timer(Math.min(request.timeoutMs, WAIT_FOR_LOCK_TIMEOUT_MS), () => {
         const sinceUpdateMs = waiter.updatedAt === undefined
           ? 0
@@ -68,11 +68,11 @@ export class LockManager {
     });
   }
 
-  onReleased(storeId: bigint, released: readonly ReleasedLock[]): void {
+  onReleased(storeId: bigint, releasedLocks: readonly ReleasedLock[]): void {
     const queues = this.#stores.get(storeId);
     if (queues === undefined || queues.size === 0) return;
     const resumableWaiters: LockWaiter[] = [];
-    for (const { key, startTs, commitTs } of released) {
+    for (const { key, startTs, commitTs } of releasedLocks) {
       const queue = queues.get(key);
       if (queue === undefined) continue;
       queue.conflictStartTs = startTs;
@@ -101,7 +101,7 @@ export class LockManager {
   entries(storeId: bigint): WaitForEntryInit[] {
     const entries: WaitForEntryInit[] = [];
     for (const queue of this.#stores.get(storeId)?.values() ?? []) {
-      for (const waiter of queue.waiters) entries.push(toWaitForEntry(edgeOf(waiter, waiter.lock)));
+      for (const waiter of queue.waiters) entries.push(toWaitForEntry(toWaitEdge(waiter, waiter.lock)));
     }
     return entries;
   }
@@ -126,7 +126,7 @@ export class LockManager {
     this.#graph.clear();
   }
 
-  #queueOf({ storeId, target }: WaitRequest): LockWaitQueue {
+  #getOrCreateQueue({ storeId, target }: WaitRequest): LockWaitQueue {
     let queues = this.#stores.get(storeId);
     if (queues === undefined) {
       queues = new KeyMap();
@@ -170,7 +170,7 @@ export class LockManager {
       const outcome = waiter.request.resume();
       if (outcome.kind === "locked") return this.#finish(waiter, () => waiter.resolve(outcome.result));
       waiter.legacyWakeUpIndex = undefined;
-      this.#queueOf(waiter.request).push(waiter);
+      this.#getOrCreateQueue(waiter.request).push(waiter);
       this.#onBlockerChanged(waiter, outcome.lock);
     } catch (error) {
       this.#finish(waiter, () => waiter.reject(error));
@@ -185,9 +185,9 @@ export class LockManager {
     queue.delayedWakeUp?.cancel();
     queue.delayedWakeUp = this.#clock.timer(WAKE_UP_DELAY_MS, () => {
       queue.delayedWakeUp = undefined;
-      const overdueWaiters = queue.popOverdue();
+      const delayedWaiters = queue.popForDelayedWakeUp();
       this.#dropIfEmpty(storeId, key, queue);
-      for (const waiter of overdueWaiters) {
+      for (const waiter of delayedWaiters) {
         if (waiter.request.params.allowsConflict) this.#resume(waiter);
         else this.#wakeWithConflict(waiter, queue);
       }
@@ -211,7 +211,7 @@ export class LockManager {
     if (name !== this.#detectorId) this.#graph.clear();
     this.#detectorId = name;
     if (name === undefined) return;
-    for (const edge of edgesOf(waiter, waiter.lock)) {
+    for (const edge of waitEdgesOf(waiter, waiter.lock)) {
       const deadlock = this.#graph.detect(edge, this.#clock.now());
       if (deadlock === undefined) continue;
       const error = new MvccError({
@@ -227,7 +227,9 @@ export class LockManager {
   }
 
   #removeEdges(waiter: LockWaiter, lock: LockInfoInit): void {
-    for (const { txn, waitFor, keyHash } of edgesOf(waiter, lock)) this.#graph.remove(txn, waitFor, keyHash);
+    for (const { txn, waitFor, keyHash } of waitEdgesOf(waiter, lock)) {
+      this.#graph.remove(txn, waitFor, keyHash);
+    }
   }
 }
 
@@ -236,13 +238,13 @@ function isSharedInfo({ sharedLockInfos }: LockInfoInit): boolean {
 }
 
 /** The wait-for edges of a waiter: one per holder if the lock is shared. */
-function edgesOf(waiter: LockWaiter, lock: LockInfoInit): WaitEdge[] {
+function waitEdgesOf(waiter: LockWaiter, lock: LockInfoInit): WaitEdge[] {
   return isSharedInfo(lock)
-    ? (lock.sharedLockInfos ?? []).map((sharedLock) => edgeOf(waiter, sharedLock))
-    : [edgeOf(waiter, lock)];
+    ? (lock.sharedLockInfos ?? []).map((sharedLock) => toWaitEdge(waiter, sharedLock))
+    : [toWaitEdge(waiter, lock)];
 }
 
-function edgeOf({ request, keyHash }: LockWaiter, lock: LockInfoInit): WaitEdge {
+function toWaitEdge({ request, keyHash }: LockWaiter, lock: LockInfoInit): WaitEdge {
   return {
     txn: request.params.startTs,
     waitFor: lock.lockVersion ?? 0n,
@@ -320,10 +322,10 @@ export class LockWaitQueue {
    * it.
    */
   pop(): LockWaiter[] {
-    const first = this.#shift();
-    if (first === undefined) return [];
-    const group = [first];
-    while (first.request.target.isShared && this.#waiters[0]?.request.target.isShared === true) {
+    const firstWaiter = this.#shift();
+    if (firstWaiter === undefined) return [];
+    const group = [firstWaiter];
+    while (firstWaiter.request.target.isShared && this.#waiters[0]?.request.target.isShared === true) {
       const next = this.#shift();
       if (next !== undefined) group.push(next);
     }
@@ -334,15 +336,15 @@ export class LockWaitQueue {
    * Pops the legacy waiters that arrived before the last wake-up. Stops after the first fair locking waiter:
    * it will acquire the lock, and its release will wake the remaining waiters.
    */
-  popOverdue(): LockWaiter[] {
-    const overdueWaiters: LockWaiter[] = [];
+  popForDelayedWakeUp(): LockWaiter[] {
+    const delayedWaiters: LockWaiter[] = [];
     for (let front = this.#waiters[0]; front !== undefined; front = this.#waiters[0]) {
       if ((front.legacyWakeUpIndex ?? 0) >= this.#legacyWakeUpIndex) break;
       this.#waiters.shift();
-      overdueWaiters.push(front);
+      delayedWaiters.push(front);
       if (front.request.params.allowsConflict) break;
     }
-    return overdueWaiters;
+    return delayedWaiters;
   }
 
   #shift(): LockWaiter | undefined {

@@ -3,7 +3,7 @@
 import { KeyMap } from "../../bytes/key_map.ts";
 import { Hang } from "../errors.ts";
 import type { ColumnFamilies, Modify } from "./column_families.ts";
-import { lockInfoOf } from "./lock_info.ts";
+import { toLockInfo } from "./lock_info.ts";
 import type { MaxTimestamp } from "./max_timestamp.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
 import type { Lock, LockRecord, SharedLocks, Write } from "./records.ts";
@@ -42,7 +42,7 @@ export class MvccTxn {
   #onePcLocks: OnePcLock[] = [];
   #memoryLocks = new KeyMap<true>();
   #newLocks: LockInfoInit[] = [];
-  #released: ReleasedLock[] = [];
+  #releasedLocks: ReleasedLock[] = [];
 
   /**
    * With `isExact`, the command's timestamps are validated against PD's TSO without the `max-drift`
@@ -69,8 +69,8 @@ export class MvccTxn {
     return this.#newLocks;
   }
 
-  get released(): readonly ReleasedLock[] {
-    return this.#released;
+  get releasedLocks(): readonly ReleasedLock[] {
+    return this.#releasedLocks;
   }
 
   /** Reads the lock CF, including buffered changes. */
@@ -80,7 +80,7 @@ export class MvccTxn {
   }
 
   putLock(key: Uint8Array, lock: LockRecord, isNew: boolean): void {
-    if (isNew) this.#newLocks.push(lockInfoOf(key, lock));
+    if (isNew) this.#newLocks.push(toLockInfo(key, lock));
     this.#setLock(key, lock);
   }
 
@@ -91,7 +91,7 @@ export class MvccTxn {
   }
 
   unlock(key: Uint8Array, commitTs: bigint = 0n): void {
-    this.#released.push({ key, startTs: this.startTs, commitTs });
+    this.#releasedLocks.push({ key, startTs: this.startTs, commitTs });
     this.#setLock(key, undefined);
   }
 
@@ -143,7 +143,7 @@ export class MvccTxn {
     this.#pendingLocks = new KeyMap();
     this.#onePcLocks = [];
     this.#newLocks = [];
-    this.#released = [];
+    this.#releasedLocks = [];
   }
 
   /** The approximate size of the Raft entry. */

@@ -4,7 +4,7 @@
 
 import type { KeyRange } from "../../bytes/key_range.ts";
 import type { ColumnFamilies } from "./column_families.ts";
-import { keyIsLocked, lockInfoOf, rawKey, writeConflict } from "./lock_info.ts";
+import { keyIsLocked, rawKey, toLockInfo, writeConflict } from "./lock_info.ts";
 import { type LockInfoInit, mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import {
@@ -20,7 +20,7 @@ import {
   withoutSharedLock,
   withSharedLock,
 } from "./records.ts";
-import { checkDataConstraint, lastChangeAfter, latestPut, valueOf } from "./versions.ts";
+import { checkDataConstraint, lastChangeAfter, latestPut, loadValue } from "./versions.ts";
 
 export interface LockParameters {
   readonly primary: Uint8Array;
@@ -82,7 +82,7 @@ export function acquirePessimisticLocks(
         const shared: SharedLocks = { ...error.shared, isShrinkOnly: true };
         txn.clear();
         txn.putLock(key.key, shared, false);
-        return { kind: "shrunk", lock: lockInfoOf(key.key, shared) };
+        return { kind: "shrunk", lock: toLockInfo(key.key, shared) };
       }
       if (!(error instanceof MvccError) || error.inner.kind !== "locked") throw error;
       txn.clear();
@@ -121,13 +121,13 @@ function acquirePessimisticLock(txn: MvccTxn, target: LockKey, params: LockParam
     if (!record.isShrinkOnly) throw new NotInShrinkMode(record);
     throw keyIsLocked(key, record);
   }
-  const ownLock = record.locks.get(startTs);
-  if (ownLock !== undefined) {
-    if (forUpdateTs > ownLock.forUpdateTs) {
-      const lock: Lock = { ...newLock(params, forUpdateTs), lastChange: ownLock.lastChange };
+  const existingLock = record.locks.get(startTs);
+  if (existingLock !== undefined) {
+    if (forUpdateTs > existingLock.forUpdateTs) {
+      const lock: Lock = { ...newLock(params, forUpdateTs), lastChange: existingLock.lastChange };
       txn.putLock(key, withSharedLock(record, lock), false);
     }
-    return resultOf(params, undefined, undefined);
+    return toLockResult(params, undefined, undefined);
   }
   if (record.isShrinkOnly) throw keyIsLocked(key, record);
   return lockNewKey(txn, target, params, record);
@@ -167,7 +167,7 @@ function lockNewKey(
     }
     if (params.returnsValues || params.checksExistence || conflict !== undefined) {
       const put = newestPut(txn, key, newestVersion, startTs);
-      if (put !== undefined) value = valueOf(cfs, key, put.write);
+      if (put !== undefined) value = loadValue(cfs, key, put.write);
     }
   }
   const lock: Lock = {
@@ -180,7 +180,7 @@ function lockNewKey(
   if (target.isShared) txn.putLock(key, withSharedLock(sharedLocks, lock), sharedLocks === undefined);
   else if (!params.locksOnlyIfExists || value !== undefined) txn.putLock(key, lock, true);
   else if (conflict !== undefined) throw writeConflict(params, key, conflict);
-  return resultOf(params, conflict?.commitTs, value);
+  return toLockResult(params, conflict?.commitTs, value);
 }
 
 function newestPut(
@@ -195,17 +195,17 @@ function newestPut(
 }
 
 /** Handles a key on which the transaction already holds an exclusive lock. */
-function relockKey(txn: MvccTxn, target: LockKey, params: LockParameters, ownLock: Lock): LockResult {
+function relockKey(txn: MvccTxn, target: LockKey, params: LockParameters, existingLock: Lock): LockResult {
   const { cfs } = txn;
   const { key, shouldNotExist } = target;
   const { startTs } = params;
   let { forUpdateTs } = params;
-  if (ownLock.kind !== "pessimistic") {
+  if (existingLock.kind !== "pessimistic") {
     throw mvccAbort("LockTypeNotMatch", { start_ts: startTs, key: rawKey(key), pessimistic: false });
   }
   let conflictTs: bigint | undefined;
-  if (params.allowsConflict && forUpdateTs < ownLock.forUpdateTs) {
-    forUpdateTs = ownLock.forUpdateTs;
+  if (params.allowsConflict && forUpdateTs < existingLock.forUpdateTs) {
+    forUpdateTs = existingLock.forUpdateTs;
     conflictTs = forUpdateTs;
   }
   let value: Uint8Array | undefined;
@@ -219,17 +219,17 @@ function relockKey(txn: MvccTxn, target: LockKey, params: LockParameters, ownLoc
         if (commitTs <= params.forUpdateTs) throw error;
         throw writeConflict(params, key, { startTs: write.startTs, commitTs });
       }
-      value = valueOf(cfs, key, version.write);
+      value = loadValue(cfs, key, version.write);
     }
   }
-  if (forUpdateTs > ownLock.forUpdateTs) {
+  if (forUpdateTs > existingLock.forUpdateTs) {
     txn.putLock(key, {
       ...newLock(params, forUpdateTs),
-      lastChange: ownLock.lastChange,
-      isLockedWithConflict: ownLock.isLockedWithConflict,
+      lastChange: existingLock.lastChange,
+      isLockedWithConflict: existingLock.isLockedWithConflict,
     }, false);
   }
-  return resultOf(params, conflictTs, value);
+  return toLockResult(params, conflictTs, value);
 }
 
 /** Rejects a late request from a transaction that was already rolled back on the key. */
@@ -244,7 +244,7 @@ function newLock({ primary, startTs, ttlMs, minCommitTs }: LockParameters, forUp
   return makeLock({ kind: "pessimistic", primary, startTs, ttlMs, forUpdateTs, minCommitTs });
 }
 
-function resultOf(
+function toLockResult(
   { returnsValues, checksExistence }: LockParameters,
   conflictTs: bigint | undefined,
   value: Uint8Array | undefined,

@@ -13,7 +13,7 @@ import {
   type PrewriteProperties,
 } from "./prewrite_key.ts";
 import { writeOfLock } from "./records.ts";
-import { commitRecordOf } from "./versions.ts";
+import { getTxnCommitRecord } from "./versions.ts";
 
 export interface PrewriteRequest {
   readonly props: PrewriteProperties;
@@ -176,13 +176,13 @@ function isNewerConflict(inner: ErrorInner): boolean {
 
 /** The transaction's commit timestamp on the key; undefined if it has not committed. */
 function committedTs(txn: MvccTxn, key: Uint8Array): bigint | undefined {
-  const record = commitRecordOf(txn.cfs, key, txn.startTs);
+  const record = getTxnCommitRecord(txn.cfs, key, txn.startTs);
   return record.kind === "own" && record.write.kind !== "rollback" ? record.commitTs : undefined;
 }
 
-function hasVersions(txn: MvccTxn, sorted: readonly PrewriteMutation[]): boolean {
-  const first = sorted[0];
-  const last = sorted[sorted.length - 1];
+function hasVersions(txn: MvccTxn, sortedMutations: readonly PrewriteMutation[]): boolean {
+  const first = sortedMutations[0];
+  const last = sortedMutations[sortedMutations.length - 1];
   if (first === undefined || last === undefined) return false;
   return txn.cfs.hasVersionsIn({ start: first.key, end: concatBytes(last.key, ENCODED_ZERO_TS) });
 }

@@ -2,7 +2,7 @@
 // Prewrites one key (`src/storage/txn/actions/prewrite.rs`).
 
 import { Assertion, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { keyIsLocked, lockInfoOf, rawKey, writeConflict } from "./lock_info.ts";
+import { keyIsLocked, rawKey, toLockInfo, writeConflict } from "./lock_info.ts";
 import { mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import {
@@ -69,7 +69,7 @@ export interface PrewriteContext {
 }
 
 /** The fields of the new lock that the checks may update. */
-interface LockDraft {
+interface PendingLockFields {
   ttlMs: bigint;
   minCommitTs: bigint;
   lastChange: LastChange | undefined;
@@ -87,7 +87,11 @@ const NOT_LOCKED: LockStatus = { kind: "none" };
 export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation): bigint {
   const { txn, props, generation } = context;
   const { op, key } = mutation;
-  const draft: LockDraft = { ttlMs: props.lockTtlMs, minCommitTs: props.minCommitTs, lastChange: undefined };
+  const lockFields: PendingLockFields = {
+    ttlMs: props.lockTtlMs,
+    minCommitTs: props.minCommitTs,
+    lastChange: undefined,
+  };
   if (op === "check-not-exists" && isPessimistic(props)) {
     throw otherAbort("cannot handle checkNotExists in pessimistic prewrite");
   }
@@ -100,27 +104,27 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
   if (record === undefined) {
     if (mutation.action === "pessimistic-check") {
       if (op === "shared-lock") throw pessimisticLockNotFound(props, key, "LockMissingAmendFail");
-      amendPessimisticLock(context, mutation, draft);
+      amendPessimisticLock(context, mutation, lockFields);
       isAmended = true;
     }
   } else if (isShared(record)) {
     shared = record;
-    status = checkOwnLock(context, mutation, draft, sharedLockOf(context, mutation, record));
+    status = checkLock(context, mutation, lockFields, requireSharedLock(context, mutation, record));
   } else {
     if (op === "shared-lock") throw keyIsLocked(key, record);
-    status = checkOwnLock(context, mutation, draft, record);
+    status = checkLock(context, mutation, lockFields, record);
   }
   if (generation === 0n && status.kind === "locked") return status.minCommitTs;
 
   const skipsChecks = skipsConstraintCheck(props, mutation);
-  const newest = skipsChecks ? undefined : checkForNewerVersion(context, mutation, draft);
+  const newestVersion = skipsChecks ? undefined : checkForNewerVersion(context, mutation, lockFields);
   // Skip a key that an earlier flush wrote, because that flush already checked its assertion.
   if (!isAmended && !(generation > 0n && status.kind === "locked")) {
     checkAssertion(txn, props, mutation, {
-      newest,
+      newestVersion,
       isLoaded: !skipsChecks,
       checkWriteConflict: () => {
-        if (skipsChecks) checkForNewerVersion(context, mutation, draft);
+        if (skipsChecks) checkForNewerVersion(context, mutation, lockFields);
       },
     });
   }
@@ -129,35 +133,39 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
     return max(props.minCommitTs, nextTs(props.startTs));
   }
   const isNew = mutation.action !== "pessimistic-check" || isAmended;
-  return writeLock(context, mutation, { draft, status, shared, isNew });
+  return writeLock(context, mutation, { lockFields, status, shared, isNew });
 }
 
 /** Returns this transaction's lock among the shared locks, or throws. */
-function sharedLockOf({ props }: PrewriteContext, { op, key }: PrewriteMutation, record: SharedLocks): Lock {
-  const ownLock = record.locks.get(props.startTs);
-  if (ownLock !== undefined && op !== "shared-lock") {
+function requireSharedLock(
+  { props }: PrewriteContext,
+  { op, key }: PrewriteMutation,
+  record: SharedLocks,
+): Lock {
+  const existingLock = record.locks.get(props.startTs);
+  if (existingLock !== undefined && op !== "shared-lock") {
     throw otherAbort("use Op::SharedLock to prewrite on a shared lock");
   }
-  if (ownLock !== undefined) return ownLock;
+  if (existingLock !== undefined) return existingLock;
   if (op === "shared-lock") throw pessimisticLockNotFound(props, key, "LockMissingAmendFail");
   throw keyIsLocked(key, record);
 }
 
-function checkOwnLock(
+function checkLock(
   { props, generation }: PrewriteContext,
   mutation: PrewriteMutation,
-  draft: LockDraft,
+  lockFields: PendingLockFields,
   lock: Lock,
 ): LockStatus {
   const { key, op } = mutation;
   if (lock.startTs !== props.startTs) {
     if (mutation.action === "pessimistic-check") throw pessimisticLockNotFound(props, key, "LockTsMismatch");
-    const info = lockInfoOf(key, lock);
+    const info = toLockInfo(key, lock);
     // For a pessimistic transaction, report TTL 0 so that the client resolves the lock without waiting. The
     // transaction has already acquired its pessimistic locks, so a conflicting lock must be stale.
     throw new MvccError({ kind: "locked", lock: isPessimistic(props) ? { ...info, lockTtl: 0n } : info });
   }
-  draft.lastChange = lock.lastChange;
+  lockFields.lastChange = lock.lastChange;
   if (lock.kind === "pessimistic") {
     if (!isPessimistic(props)) {
       throw mvccAbort("LockTypeNotMatch", {
@@ -170,8 +178,8 @@ function checkOwnLock(
     if (expectedTs !== undefined && lock.forUpdateTs !== expectedTs) {
       throw pessimisticLockNotFound(props, key, "LockForUpdateTsMismatch");
     }
-    draft.ttlMs = max(draft.ttlMs, lock.ttlMs);
-    draft.minCommitTs = max(draft.minCommitTs, lock.minCommitTs);
+    lockFields.ttlMs = max(lockFields.ttlMs, lock.ttlMs);
+    lockFields.minCommitTs = max(lockFields.minCommitTs, lock.minCommitTs);
     return { kind: "pessimistic", forUpdateTs: lock.forUpdateTs };
   }
   if (generation > 0n && lock.generation >= generation) throw new GenerationOutOfOrder();
@@ -188,7 +196,7 @@ export class GenerationOutOfOrder extends Error {}
 function checkForNewerVersion(
   { txn, props }: PrewriteContext,
   mutation: PrewriteMutation,
-  draft: LockDraft,
+  lockFields: PendingLockFields,
 ): Version | undefined {
   const { cfs } = txn;
   const { key } = mutation;
@@ -202,7 +210,7 @@ function checkForNewerVersion(
     if (commitTs === startTs && (write.kind === "rollback" || write.hasOverlappedRollback)) {
       throw writeConflict(props, key, conflictingTxn, WriteConflict_Reason.SelfRolledBack);
     }
-    if (seekTs === MAX_TS) draft.lastChange = lastChangeAfter(cfs, key, version);
+    if (seekTs === MAX_TS) lockFields.lastChange = lastChangeAfter(cfs, key, version);
     if (props.mode.kind === "optimistic") {
       if (commitTs > startTs) {
         throw writeConflict(props, key, conflictingTxn, WriteConflict_Reason.Optimistic);
@@ -228,7 +236,7 @@ function checkForNewerVersion(
     );
     return version;
   }
-  if (seekTs === MAX_TS) draft.lastChange = { kind: "not-exists" };
+  if (seekTs === MAX_TS) lockFields.lastChange = { kind: "not-exists" };
   return undefined;
 }
 
@@ -239,20 +247,20 @@ function checkForNewerVersion(
 function amendPessimisticLock(
   { txn, props }: PrewriteContext,
   mutation: PrewriteMutation,
-  draft: LockDraft,
+  lockFields: PendingLockFields,
 ): void {
-  const newest = txn.cfs.seek(mutation.key, MAX_TS);
-  if (newest !== undefined && newest.commitTs >= props.startTs) {
+  const newestVersion = txn.cfs.seek(mutation.key, MAX_TS);
+  if (newestVersion !== undefined && newestVersion.commitTs >= props.startTs) {
     throw pessimisticLockNotFound(props, mutation.key, "LockMissingAmendFail");
   }
-  draft.lastChange = newest === undefined
+  lockFields.lastChange = newestVersion === undefined
     ? { kind: "not-exists" }
-    : lastChangeAfter(txn.cfs, mutation.key, newest);
-  checkAssertion(txn, props, mutation, { newest, isLoaded: true, checkWriteConflict: () => {} });
+    : lastChangeAfter(txn.cfs, mutation.key, newestVersion);
+  checkAssertion(txn, props, mutation, { newestVersion, isLoaded: true, checkWriteConflict: () => {} });
 }
 
 interface LockWrite {
-  readonly draft: LockDraft;
+  readonly lockFields: PendingLockFields;
   readonly status: LockStatus;
   readonly shared: SharedLocks | undefined;
   readonly isNew: boolean;
@@ -261,7 +269,7 @@ interface LockWrite {
 function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: LockWrite): bigint {
   const { txn, props, secondaries, generation } = context;
   const { key, op, value } = mutation;
-  const { draft, status } = write;
+  const { lockFields, status } = write;
   const isShortValue = value !== undefined && value.length <= SHORT_VALUE_MAX_BYTES;
   if (value !== undefined && !isShortValue) txn.putValue(key, props.startTs, value);
   const requestForUpdateTs = props.mode.kind === "pessimistic" ? props.mode.forUpdateTs : 0n;
@@ -274,14 +282,14 @@ function writeLock(context: PrewriteContext, mutation: PrewriteMutation, write: 
     kind,
     primary: props.primary,
     startTs: props.startTs,
-    ttlMs: draft.ttlMs,
+    ttlMs: lockFields.ttlMs,
     shortValue: isShortValue ? value : undefined,
     forUpdateTs: status.kind === "pessimistic"
       ? max(requestForUpdateTs, status.forUpdateTs)
       : requestForUpdateTs,
     txnSize: props.txnSize,
-    minCommitTs: draft.minCommitTs,
-    lastChange: kind === "lock" ? draft.lastChange : undefined,
+    minCommitTs: lockFields.minCommitTs,
+    lastChange: kind === "lock" ? lockFields.lastChange : undefined,
     txnSource: props.txnSource,
     generation,
   });
@@ -350,7 +358,7 @@ function max(a: bigint, b: bigint): bigint {
 /** The result of the constraint check, which the assertion check reuses. */
 export interface AssertionInput {
   /** The newest version, if `isLoaded`. */
-  readonly newest: Version | undefined;
+  readonly newestVersion: Version | undefined;
   readonly isLoaded: boolean;
   /** Runs the skipped constraint check, because a write conflict takes precedence over a failed assertion. */
   readonly checkWriteConflict: () => void;
@@ -361,14 +369,15 @@ function checkAssertion(
   txn: MvccTxn,
   { startTs, assertionLevel }: PrewriteProperties,
   { assertion, key }: PrewriteMutation,
-  { newest, isLoaded, checkWriteConflict }: AssertionInput,
+  { newestVersion, isLoaded, checkWriteConflict }: AssertionInput,
 ): void {
   if (assertion === "none" || assertionLevel === "off") return;
   if (assertionLevel !== "strict" && !isLoaded) return;
-  const isGcFenced = newest?.write.gcFence !== undefined && newest.write.gcFence !== 0n;
-  let version = isGcFenced ? undefined : newest;
-  const isData = version === undefined || version.write.kind === "put" || version.write.kind === "delete";
-  if (!isLoaded || !isData) version = latestPut(txn.cfs, key, version?.commitTs ?? MAX_TS, startTs);
+  const isGcFenced = newestVersion?.write.gcFence !== undefined && newestVersion.write.gcFence !== 0n;
+  let version = isGcFenced ? undefined : newestVersion;
+  const isPutOrDelete = version === undefined || version.write.kind === "put" ||
+    version.write.kind === "delete";
+  if (!isLoaded || !isPutOrDelete) version = latestPut(txn.cfs, key, version?.commitTs ?? MAX_TS, startTs);
   const exists = version !== undefined && version.write.kind === "put";
   if (assertion === "exist" ? exists : !exists) return;
   checkWriteConflict();

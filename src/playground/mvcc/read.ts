@@ -9,10 +9,10 @@ import { Panic } from "../errors.ts";
 import type { SortedEntry } from "../sorted_map.ts";
 import type { ColumnFamilies } from "./column_families.ts";
 import { checkTsConflict, type ReadView } from "./lock_check.ts";
-import { lockInfoOf, rawKey } from "./lock_info.ts";
+import { rawKey, toLockInfo } from "./lock_info.ts";
 import { type ErrorInner, type LockInfoInit, MvccError } from "./mvcc_error.ts";
 import { isShared, type Lock, type LockRecord, MAX_TS, type Version } from "./records.ts";
-import { latestPut, valueOf } from "./versions.ts";
+import { latestPut, loadValue } from "./versions.ts";
 
 export interface MvccValue {
   readonly value: Uint8Array;
@@ -116,19 +116,19 @@ function readCommitted(cfs: ColumnFamilies, key: Uint8Array, view: ReadView): Mv
   if (view.isolation === "read-committed-check-ts") checkNoNewerVersion(cfs, key, view.ts);
   const version: Version | undefined = latestPut(cfs, key, view.ts, view.ts);
   if (version === undefined) return undefined;
-  return { value: valueOf(cfs, key, version.write), commitTs: version.commitTs };
+  return { value: loadValue(cfs, key, version.write), commitTs: version.commitTs };
 }
 
 function checkNoNewerVersion(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): void {
-  const newest = cfs.seek(key, MAX_TS);
-  if (newest === undefined || newest.commitTs <= ts) return;
+  const newestVersion = cfs.seek(key, MAX_TS);
+  if (newestVersion === undefined || newestVersion.commitTs <= ts) return;
   const suffix = new Uint8Array(8);
-  new DataView(suffix.buffer).setBigUint64(0, ~newest.commitTs);
+  new DataView(suffix.buffer).setBigUint64(0, ~newestVersion.commitTs);
   throw new MvccError({
     kind: "write-conflict",
     startTs: ts,
     conflictStartTs: 0n,
-    conflictCommitTs: newest.commitTs,
+    conflictCommitTs: newestVersion.commitTs,
     // TiKV reports the write CF key here: the encoded key with its timestamp suffix.
     key: concatBytes(key, suffix),
     primary: EMPTY,
@@ -174,14 +174,14 @@ export function scanLocks(
   for (const { key, value: record } of cfs.locks.ascending(range)) {
     if (!isShared(record)) {
       if (record.startTs > maxTs) continue;
-      result.push(lockInfoOf(key, record));
+      result.push(toLockInfo(key, record));
       count++;
     } else {
       const remainingLimit = limit > 0 ? limit - count : record.locks.size;
       const locks = [...record.locks.values()].filter(({ startTs }) => startTs <= maxTs)
         .sort((a, b) => (a.startTs < b.startTs ? -1 : 1)).slice(0, remainingLimit);
       if (locks.length === 0) continue;
-      result.push(lockInfoOf(key, { ...record, locks: new Map(locks.map((lock) => [lock.startTs, lock])) }));
+      result.push(toLockInfo(key, { ...record, locks: new Map(locks.map((lock) => [lock.startTs, lock])) }));
       count += locks.length;
     }
     if (limit > 0 && count >= limit) break;
@@ -190,14 +190,14 @@ export function scanLocks(
 }
 
 /** The smallest start timestamp among the put and delete locks in the range. */
-export function oldestLock(cfs: ColumnFamilies, range: KeyRange): bigint | undefined {
-  let oldest: bigint | undefined;
+export function minLockTs(cfs: ColumnFamilies, range: KeyRange): bigint | undefined {
+  let oldestTs: bigint | undefined;
   const visit = (lock: Lock): void => {
     if (lock.kind === "pessimistic" || lock.kind === "lock") return;
-    if (oldest === undefined || lock.startTs < oldest) oldest = lock.startTs;
+    if (oldestTs === undefined || lock.startTs < oldestTs) oldestTs = lock.startTs;
   };
   for (const { value: record } of cfs.locks.ascending(range)) {
     if (!isShared(record)) visit(record);
   }
-  return oldest;
+  return oldestTs;
 }

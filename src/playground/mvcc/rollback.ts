@@ -15,7 +15,7 @@ import {
   withoutSharedLock,
   type Write,
 } from "./records.ts";
-import { type CommitRecord, commitRecordOf } from "./versions.ts";
+import { type CommitRecord, getTxnCommitRecord } from "./versions.ts";
 
 /** The status of a transaction on a key where it holds no lock. */
 export type MissingLockStatus =
@@ -31,7 +31,7 @@ export type MissingLockAction = "rollback" | "protected-rollback" | "error";
 
 /** Removes the lock, which must be the transaction's, and writes a rollback record. */
 export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, shouldCollapse: boolean): void {
-  const record = commitRecordOf(txn.cfs, key, txn.startTs);
+  const record = getTxnCommitRecord(txn.cfs, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
     if (lock.kind === "put" && lock.shortValue === undefined) txn.deleteValue(key, lock.startTs);
@@ -51,7 +51,7 @@ export function rollbackSharedLock(
   shouldCollapse: boolean,
 ): void {
   if (!shared.locks.has(txn.startTs)) return;
-  const record = commitRecordOf(txn.cfs, key, txn.startTs);
+  const record = getTxnCommitRecord(txn.cfs, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
   if (record.kind === "none") {
     putRollback(txn, key, false, record);
@@ -65,9 +65,9 @@ export function cleanup(txn: MvccTxn, key: Uint8Array, currentTs: bigint, isProt
   const { startTs } = txn;
   const record = txn.lock(key);
   if (record !== undefined && isShared(record)) {
-    const ownLock = record.locks.get(startTs);
-    if (ownLock !== undefined) {
-      assertExpired(key, ownLock, record, currentTs);
+    const existingLock = record.locks.get(startTs);
+    if (existingLock !== undefined) {
+      assertExpired(key, existingLock, record, currentTs);
       return rollbackSharedLock(txn, key, record, !isProtected);
     }
   } else if (record?.startTs === startTs) {
@@ -103,7 +103,7 @@ export function checkTxnStatusMissingLock(
   },
 ): MissingLockStatus {
   const { startTs } = txn;
-  const record = commitRecordOf(txn.cfs, key, startTs);
+  const record = getTxnCommitRecord(txn.cfs, key, startTs);
   if (record.kind !== "none") return statusOfRecord(record);
   if (action === "error") throw new MvccError({ kind: "txn-not-found", startTs, key: rawKey(key) });
   if (isResolvingPessimisticLock) return { kind: "do-nothing" };

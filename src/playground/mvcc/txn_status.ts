@@ -2,7 +2,7 @@
 // CheckTxnStatus, CheckSecondaryLocks and TxnHeartBeat (`commands/check_txn_status.rs`,
 // `check_secondary_locks.rs` and `txn_heart_beat.rs`).
 
-import { isPrimary, lockInfoOf, rawKey } from "./lock_info.ts";
+import { isPrimary, rawKey, toLockInfo } from "./lock_info.ts";
 import { type LockInfoInit, MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import { isShared, type Lock, MAX_TS, physicalOf } from "./records.ts";
@@ -15,7 +15,7 @@ import {
   rollbackLock,
   statusOfRecord,
 } from "./rollback.ts";
-import { type CommitRecord, commitRecordOf } from "./versions.ts";
+import { type CommitRecord, getTxnCommitRecord } from "./versions.ts";
 
 /** The status of a transaction according to its primary key. */
 export type MvccTxnStatus =
@@ -45,7 +45,7 @@ export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusReq
   for (const ts of [txn.startTs, currentTs, callerStartTs]) txn.raiseMaxTs(ts, "check_txn_status");
   const record = txn.cfs.lock(key);
   if (record !== undefined && isShared(record)) {
-    throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, record) });
+    throw new MvccError({ kind: "primary-mismatch", lock: toLockInfo(key, record) });
   }
   if (record?.startTs === txn.startTs) return statusOfLock(txn, key, record, request);
   return checkTxnStatusMissingLock(txn, key, {
@@ -68,7 +68,7 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
     if (lock.isLockedWithConflict) {
       // A lock acquired with a conflict may come from a delayed request of a transaction that has already
       // finished.
-      const record = commitRecordOf(txn.cfs, key, txn.startTs);
+      const record = getTxnCommitRecord(txn.cfs, key, txn.startTs);
       if (record.kind !== "none") {
         txn.unlock(key);
         return statusOfRecord(record);
@@ -106,7 +106,7 @@ function handlePrimaryMismatch(
   request: StatusRequest,
 ): MvccTxnStatus {
   if (request.isResolvingPessimisticLock || lock.kind !== "pessimistic") {
-    throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, lock) });
+    throw new MvccError({ kind: "primary-mismatch", lock: toLockInfo(key, lock) });
   }
   const status = checkTxnStatusMissingLock(txn, key, {
     mismatchingLock: undefined,
@@ -126,7 +126,7 @@ export function heartBeat(
 ): Lock {
   const record = txn.cfs.lock(key);
   if (record !== undefined && isShared(record) && record.locks.has(txn.startTs)) {
-    throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, record) });
+    throw new MvccError({ kind: "primary-mismatch", lock: toLockInfo(key, record) });
   }
   if (record === undefined || isShared(record) || record.startTs !== txn.startTs) {
     throw new MvccError({ kind: "txn-not-found", startTs: txn.startTs, key: rawKey(key) });
@@ -158,13 +158,13 @@ export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): 
   for (const key of keys) {
     const record = txn.cfs.lock(key);
     const exclusiveLock = record === undefined || isShared(record) ? undefined : record;
-    const ownLock = exclusiveLock?.startTs === txn.startTs ? exclusiveLock : undefined;
-    if (ownLock !== undefined && ownLock.kind !== "pessimistic") {
-      locks.push(lockInfoOf(key, ownLock));
+    const txnLock = exclusiveLock?.startTs === txn.startTs ? exclusiveLock : undefined;
+    if (txnLock !== undefined && txnLock.kind !== "pessimistic") {
+      locks.push(toLockInfo(key, txnLock));
       continue;
     }
-    if (ownLock !== undefined) txn.unlock(key);
-    const status = checkSecondaryWithoutLock(txn, key, ownLock === undefined ? exclusiveLock : undefined);
+    if (txnLock !== undefined) txn.unlock(key);
+    const status = checkSecondaryWithoutLock(txn, key, txnLock === undefined ? exclusiveLock : undefined);
     return status.kind === "committed" ? status : { kind: "rolled-back" };
   }
   return { kind: "locked", locks };
@@ -175,7 +175,7 @@ function checkSecondaryWithoutLock(
   key: Uint8Array,
   mismatchingLock: Lock | undefined,
 ): MissingLockStatus {
-  const record: CommitRecord = commitRecordOf(txn.cfs, key, txn.startTs);
+  const record: CommitRecord = getTxnCommitRecord(txn.cfs, key, txn.startTs);
   if (record.kind !== "none") return statusOfRecord(record);
   if (mismatchingLock !== undefined) markRollbackOnMismatchingLock(txn, key, mismatchingLock, true);
   putRollback(txn, key, true, record);

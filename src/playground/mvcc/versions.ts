@@ -36,14 +36,14 @@ export function latestPut(
 }
 
 /** The value of a put: inlined, or from the default CF. */
-export function valueOf(cfs: ColumnFamilies, key: Uint8Array, write: Write): Uint8Array {
+export function loadValue(cfs: ColumnFamilies, key: Uint8Array, write: Write): Uint8Array {
   const value = write.shortValue ?? cfs.value(key, write.startTs);
   if (value === undefined) throw mvccAbort("DefaultNotFound", { key });
   return value;
 }
 
 /** Finds the commit or rollback record of a transaction on a key (`get_txn_commit_record`). */
-export function commitRecordOf(cfs: ColumnFamilies, key: Uint8Array, startTs: bigint): CommitRecord {
+export function getTxnCommitRecord(cfs: ColumnFamilies, key: Uint8Array, startTs: bigint): CommitRecord {
   let seekTs = MAX_TS;
   let gcFence = 0n;
   for (;;) {
@@ -72,10 +72,10 @@ export function lastChangeAfter(cfs: ColumnFamilies, key: Uint8Array, version: V
   if (lastChange?.kind === "not-exists") return lastChange;
   const lastPut = latestPut(cfs, key, commitTs);
   if (lastPut === undefined) return { kind: "not-exists" };
-  const laterVersions = cfs.versions(key).filter((candidate) =>
+  const newerVersions = cfs.versions(key).filter((candidate) =>
     candidate.commitTs > lastPut.commitTs && candidate.commitTs <= commitTs
   );
-  return { kind: "exists", ts: lastPut.commitTs, versions: BigInt(laterVersions.length) + 1n };
+  return { kind: "exists", ts: lastPut.commitTs, versions: BigInt(newerVersions.length) + 1n };
 }
 
 /** Throws AlreadyExist if `shouldNotExist` and the key exists as of its newest version. */

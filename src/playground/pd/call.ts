@@ -26,7 +26,7 @@ import { keysOf } from "../store/command.ts";
 export type PdRole = "any" | "leader" | "leader-or-follower" | "leader-of-any-cluster";
 
 /** The context of a PD handler: the cluster and the member that received the call. */
-export interface PdScope {
+export interface PdHandlerContext {
   readonly cluster: Cluster;
   readonly member: MemberState;
   /** Drops the member's connections. */
@@ -40,10 +40,10 @@ export interface ServingMember {
 }
 
 /** The metadata key that requests forwarding of the call to the given URL. */
-const FORWARDED_HOST = "pd-forwarded-host";
+const FORWARDED_HOST_HEADER = "pd-forwarded-host";
 
 /** The gRPC metadata key that allows a follower to handle the request. Its value is ignored. */
-const ALLOWS_FOLLOWER = "pd-allow-follower-handle";
+const FOLLOWER_HANDLE_HEADER = "pd-allow-follower-handle";
 
 interface PdHeaderFields {
   readonly clusterId: bigint;
@@ -64,21 +64,21 @@ export function errorHeader(
 /** Registers a unary RPC with role validation, call counting and fault injection. */
 export function pdUnary<I extends DescMessage, O extends DescMessage>(
   table: ServiceTable,
-  scope: PdScope,
+  scope: PdHandlerContext,
   method: DescMethodUnary<I, O>,
   options: {
     readonly role: PdRole;
     readonly handler: (
       request: MessageShape<I>,
-      caller: ServingMember,
+      servingMember: ServingMember,
     ) => MessageShape<O> | Promise<MessageShape<O>>;
   },
 ): void {
   const { cluster } = scope;
-  table.call(method, ({ call, request }) => {
+  table.unary(method, ({ call, request }) => {
     cluster.counts.add(method.name, scope.member.name);
     deliver(cluster, {
-      target: () => targetOf(scope, method.name, request),
+      target: () => faultTargetOf(scope, method.name, request),
       output: method.output,
       sink: unarySink(
         call,
@@ -86,8 +86,8 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
         () => scope.disconnect(),
       ),
       execute: () => {
-        const caller = validateRole(scope, call, { role: options.role, header: headerOf(request) });
-        return options.handler(request as MessageShape<I>, caller);
+        const servingMember = validateRole(scope, call, { role: options.role, header: headerOf(request) });
+        return options.handler(request as MessageShape<I>, servingMember);
       },
     });
   });
@@ -96,7 +96,7 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
 /** Registers a stream with one response per request. Each request is counted and subject to faults. */
 export function pdStream<I extends DescMessage, O extends DescMessage>(
   table: ServiceTable,
-  scope: PdScope,
+  scope: PdHandlerContext,
   method: DescMethodBiDiStreaming<I, O>,
   open: (call: ServerCall) => (request: MessageShape<I>) => MessageShape<O> | Promise<MessageShape<O>>,
 ): void {
@@ -124,7 +124,7 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
         pendingResponses++;
         cluster.counts.add(method.name, scope.member.name);
         deliver(cluster, {
-          target: () => targetOf(scope, method.name, request),
+          target: () => faultTargetOf(scope, method.name, request),
           output: method.output,
           sink: {
             response: send,
@@ -146,7 +146,7 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
 
 /** Rejects a call that this member must not serve, with PD's status code and message. */
 export function validateRole(
-  scope: PdScope,
+  scope: PdHandlerContext,
   call: ServerCall,
   options: { readonly role: PdRole; readonly header: { readonly clusterId: bigint } | undefined },
 ): ServingMember {
@@ -156,7 +156,7 @@ export function validateRole(
   const isLeader = cluster.leader === member;
   if (!isLeader) {
     if (options.role !== "leader-or-follower") throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
-    if (call.metadata[ALLOWS_FOLLOWER] === undefined) {
+    if (call.metadata[FOLLOWER_HANDLE_HEADER] === undefined) {
       throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader and follower handling not allowed");
     }
   }
@@ -175,8 +175,8 @@ export function checkClusterId(cluster: Cluster, header: { readonly clusterId: b
 }
 
 /** The forwarding target, if any. It must be the leader (`validatePDForwardedHost` in PD's `forward.go`). */
-export function forwardTarget({ cluster }: PdScope, call: ServerCall): MemberState | undefined {
-  const host = call.metadata[FORWARDED_HOST];
+export function forwardTarget({ cluster }: PdHandlerContext, call: ServerCall): MemberState | undefined {
+  const host = call.metadata[FORWARDED_HOST_HEADER];
   if (host === undefined || host === "") return undefined;
   const { leader } = cluster;
   if (leader === undefined) throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
@@ -193,7 +193,7 @@ function headerOf(request: Message): { readonly clusterId: bigint } | undefined 
   return "header" in request ? request.header as { readonly clusterId: bigint } | undefined : undefined;
 }
 
-function targetOf({ member }: PdScope, method: string, request: Message): FaultTarget {
+function faultTargetOf({ member }: PdHandlerContext, method: string, request: Message): FaultTarget {
   return {
     method,
     storeId: undefined,

@@ -31,19 +31,19 @@ import {
   errorHeader,
   forwardTarget,
   okHeader,
-  type PdScope,
+  type PdHandlerContext,
   pdStream,
   pdUnary,
 } from "./call.ts";
 import {
   checkTsoService,
+  createOrderedResponder,
   minTimestamp,
-  orderedResponder,
   TSO_NO_COUNT,
   TSO_NOT_LEADER,
 } from "./tso_service.ts";
 
-export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
+export function addClusterMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { method } = PD;
 
@@ -69,7 +69,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
         serviceModes: [
           cluster.services.hasTsoService ? ServiceMode.API_SVC_MODE : ServiceMode.PD_SVC_MODE,
         ],
-        tsoUrls: cluster.services.running("tso").map(({ url }) => url),
+        tsoUrls: cluster.services.runningServers("tso").map(({ url }) => url),
       }),
   });
   pdUnary(table, scope, method.getStore, {
@@ -80,7 +80,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
         const header = errorHeader(cluster, ErrorType.UNKNOWN, `invalid store ID ${storeId}, not found`);
         return create(GetStoreResponseSchema, { header });
       }
-      const stats = cluster.heartbeats.of(store);
+      const stats = cluster.heartbeats.latestStats(store);
       return create(GetStoreResponseSchema, {
         header: okHeader(cluster),
         store: storeMessage(store, cluster.storeVersion),
@@ -140,17 +140,17 @@ export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
     role: "any",
     handler: () => create(IsSnapshotRecoveringResponseSchema, { header: okHeader(cluster) }),
   });
-  addTimestamps(table, scope);
+  addTsoMethods(table, scope);
 }
 
 /** `max-replicas` of PD. */
 const MAX_PEERS = 3;
 
-function addTimestamps(table: ServiceTable, scope: PdScope): void {
+function addTsoMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { method } = PD;
   pdStream(table, scope, method.tso, (call) => {
-    const respondInOrder = orderedResponder<TsoResponse>(cluster, () => cluster.oracle);
+    const respondInOrder = createOrderedResponder<TsoResponse>(cluster, () => cluster.oracle);
     // The serving member is fixed for the stream, and may later lose leadership.
     let servingMember: MemberState | undefined;
     const allocate = (count: number): TsoResponse => {
@@ -178,7 +178,7 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
       }
       const timestamp = minTimestamp(cluster);
       if (timestamp !== undefined) return create(GetMinTSResponseSchema, { header, timestamp });
-      const error = errorHeader(cluster, ErrorType.UNKNOWN, NO_MIN_TS);
+      const error = errorHeader(cluster, ErrorType.UNKNOWN, MIN_TS_ERROR_MESSAGE);
       return create(GetMinTSResponseSchema, { header: error, timestamp: {} });
     },
   });
@@ -209,7 +209,7 @@ function addTimestamps(table: ServiceTable, scope: PdScope): void {
   });
 }
 
-const NO_MIN_TS = "[PD:tso:ErrGetMinTS]get min ts failed, can't query all the tso keyspace groups";
+const MIN_TS_ERROR_MESSAGE = "[PD:tso:ErrGetMinTS]get min ts failed, can't query all the tso keyspace groups";
 
 function memberMessage(member: MemberState, version: string): MessageInitShape<typeof MemberSchema> {
   return {

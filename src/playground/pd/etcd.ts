@@ -8,7 +8,7 @@ import { ProtoReader } from "../../bytes/reader.ts";
 import { ProtoWriter } from "../../bytes/writer.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, Service } from "../../rpc/server.ts";
-import { statusOf } from "../service/table.ts";
+import { toStatus } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
 
 const LENGTH_DELIMITED = 2;
@@ -43,7 +43,7 @@ function unary(call: ServerCall, handler: (request: Uint8Array) => Uint8Array): 
         call.send(handler(request));
         call.end({ code: GRPC.OK, message: "" });
       } catch (error) {
-        call.end(statusOf(error));
+        call.end(toStatus(error));
       }
     },
   };

@@ -31,9 +31,9 @@ import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcError, NULL_KEYSPACE }
 import { MAX_KEYSPACE_ID } from "../state/keyspaces.ts";
 import { unixSeconds } from "../state/oracle.ts";
 import { loadGcSafePoint, updateGcSafePoint, updateServiceSafePoint } from "../state/service_safe_points.ts";
-import { errorHeader, okHeader, type PdScope, pdUnary } from "./call.ts";
+import { errorHeader, okHeader, type PdHandlerContext, pdUnary } from "./call.ts";
 
-export function addGcMethods(table: ServiceTable, scope: PdScope): void {
+export function addGcMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { gc } = cluster;
   const { method } = PD;
@@ -152,7 +152,7 @@ export function addGcMethods(table: ServiceTable, scope: PdScope): void {
 }
 
 /** The legacy safe point RPCs, which PD 9 serves from the GC state. */
-function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
+function addLegacyMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { gc } = cluster;
   const { method } = PD;
@@ -162,13 +162,13 @@ function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
     handler: () =>
       create(GetGCSafePointResponseSchema, {
         header: okHeader(cluster),
-        safePoint: gc.of(NULL_KEYSPACE).gcSafePoint,
+        safePoint: gc.getOrCreate(NULL_KEYSPACE).gcSafePoint,
       }),
   });
   pdUnary(table, scope, method.updateGCSafePoint, {
     role: "leader",
     handler: ({ safePoint }) => {
-      const state = gc.of(NULL_KEYSPACE);
+      const state = gc.getOrCreate(NULL_KEYSPACE);
       // A smaller safe point is ignored, and the current one is returned.
       if (safePoint > state.gcSafePoint) withGrpcError(() => gc.advanceGcSafePoint(NULL_KEYSPACE, safePoint));
       return create(UpdateGCSafePointResponseSchema, {
@@ -199,17 +199,17 @@ function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
           return respond(blocker?.id ?? GC_WORKER_ID, newSafePoint);
         }
         if (request.TTL <= 0n) gc.deleteBarrier(NULL_KEYSPACE, id);
-        else if (id === "" || request.safePoint >= gc.of(NULL_KEYSPACE).txnSafePoint) {
+        else if (id === "" || request.safePoint >= gc.getOrCreate(NULL_KEYSPACE).txnSafePoint) {
           gc.setBarrier(NULL_KEYSPACE, id, request.safePoint, request.TTL);
         }
-        return respond(GC_WORKER_ID, gc.of(NULL_KEYSPACE).txnSafePoint);
+        return respond(GC_WORKER_ID, gc.getOrCreate(NULL_KEYSPACE).txnSafePoint);
       });
     },
   });
 }
 
 /** The legacy safe point RPCs as PD 8.5 implements them. */
-function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
+function addServiceSafePointMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { method } = PD;
 
@@ -263,7 +263,7 @@ function txnSafePointKey(keyspaceId: number): string {
 }
 
 /** The keyspace config entry that selects keyspace-level or unified GC. */
-const GC_MANAGEMENT = "gc_management_type";
+const GC_MANAGEMENT_TYPE_KEY = "gc_management_type";
 const KEYSPACE_LEVEL = "keyspace_level";
 
 /**
@@ -287,7 +287,7 @@ function managedStateIdOf(cluster: Cluster, scope: KeyspaceScope | undefined): n
 }
 
 function hasKeyspaceLevelGc(cluster: Cluster, id: number): boolean {
-  return cluster.keyspaces.byId(id)?.config[GC_MANAGEMENT] === KEYSPACE_LEVEL;
+  return cluster.keyspaces.byId(id)?.config[GC_MANAGEMENT_TYPE_KEY] === KEYSPACE_LEVEL;
 }
 
 function stateMessage(
@@ -298,7 +298,7 @@ function stateMessage(
   const scope = { keyspaceScope: { keyspace: { case: "keyspaceId" as const, value: keyspaceId } } };
   const isKeyspaceLevel = hasKeyspaceLevelGc(cluster, keyspaceId);
   if (keyspaceId !== NULL_KEYSPACE && !isKeyspaceLevel) return { ...scope, isKeyspaceLevelGc: false };
-  const state = cluster.gc.of(keyspaceId);
+  const state = cluster.gc.getOrCreate(keyspaceId);
   return {
     ...scope,
     isKeyspaceLevelGc: isKeyspaceLevel,
@@ -326,11 +326,13 @@ function formatBarrier({ id, ts }: GcBarrier): string {
  * even in keyspaces with keyspace-level GC.
  */
 function runKeyspaceGc(cluster: Cluster, keyspaceId: number, safePoint: bigint): void {
-  const range = keyspaceId === NULL_KEYSPACE ? { start: EMPTY, end: EMPTY } : rangeOf(cluster, keyspaceId);
+  const range = keyspaceId === NULL_KEYSPACE
+    ? { start: EMPTY, end: EMPTY }
+    : keyspaceRangeOf(cluster, keyspaceId);
   cluster.mvcc.collectGarbage(range, safePoint);
 }
 
-function rangeOf(cluster: Cluster, id: number): KeyRange {
+function keyspaceRangeOf(cluster: Cluster, id: number): KeyRange {
   const prefix = cluster.keyspacePrefix(id, "txn");
   return { start: encodeBytes(prefix), end: encodeBytes(prefixEnd(prefix)) };
 }

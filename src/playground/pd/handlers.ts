@@ -4,7 +4,7 @@ import type { Service } from "../../rpc/server.ts";
 import { addHealth } from "../service/health.ts";
 import { ServiceTable } from "../service/table.ts";
 import type { ServiceKind } from "../state/services.ts";
-import type { PdScope } from "./call.ts";
+import type { PdHandlerContext } from "./call.ts";
 import { addClusterMethods } from "./cluster.ts";
 import { withEtcd } from "./etcd.ts";
 import { addGcMethods } from "./gc.ts";
@@ -17,10 +17,10 @@ import { addKeyspaceMethods } from "./keyspaces.ts";
 import { addMetaMethods } from "./meta_storage.ts";
 import { addRegionMethods, addRouterMethods } from "./regions.ts";
 import { addResourceManagerMethods } from "./resource_manager.ts";
-import { tsoService } from "./tso_service.ts";
+import { createTsoService } from "./tso_service.ts";
 
 /** The gRPC and HTTP services of one PD member. */
-export function pdService(scope: PdScope): Service {
+export function createPdService(scope: PdHandlerContext): Service {
   const table = new ServiceTable();
   addClusterMethods(table, scope);
   addRegionMethods(table, scope);
@@ -36,8 +36,8 @@ export function pdService(scope: PdScope): Service {
   return withHttpApi(scope, ROUTES, withEtcd(scope.cluster, table.service()));
 }
 
-export function microservice(kind: ServiceKind, scope: PdScope): Service {
-  if (kind === "tso") return tsoService(scope);
+export function createMicroservice(kind: ServiceKind, scope: PdHandlerContext): Service {
+  if (kind === "tso") return createTsoService(scope);
   const table = new ServiceTable();
   if (kind === "router") addRouterMethods(table, scope);
   else addResourceManagerMethods(table, scope, { isService: true });

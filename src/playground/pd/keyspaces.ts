@@ -11,9 +11,9 @@ import {
 import { ErrorType } from "../../../gen/pdpb_pb.ts";
 import type { ServiceTable } from "../service/table.ts";
 import type { Keyspace } from "../state/keyspaces.ts";
-import { errorHeader, okHeader, type PdScope, pdUnary } from "./call.ts";
+import { errorHeader, okHeader, type PdHandlerContext, pdUnary } from "./call.ts";
 
-export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
+export function addKeyspaceMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { keyspaces } = cluster;
   const { method } = KeyspaceService;

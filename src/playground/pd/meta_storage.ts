@@ -27,10 +27,10 @@ import { prefixEnd } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
-import { type MetaEntry, type MetaEvent, metaRange, type MetaStorage } from "../state/meta_storage.ts";
-import { okHeader, type PdScope, pdUnary } from "./call.ts";
+import { type MetaEvent, type MetaKeyValue, metaRange, type MetaStorage } from "../state/meta_storage.ts";
+import { okHeader, type PdHandlerContext, pdUnary } from "./call.ts";
 
-export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
+export function addMetaMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { meta } = cluster;
   const { method } = MetaStorageService;
@@ -47,7 +47,7 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
     handler: ({ key, rangeEnd, limit, revision }) => {
       if (key.length === 0) return create(GetResponseSchema, errorResponse(NO_KEY));
       if (revision > meta.revision) return create(GetResponseSchema, errorResponse(FUTURE_REVISION));
-      if (revision !== 0n && revision < meta.oldestRevision) {
+      if (revision !== 0n && revision < meta.compactRevision) {
         return create(GetResponseSchema, errorResponse(COMPACTED));
       }
       const entries = meta.range(metaRange(key, rangeEnd), revision === 0n ? undefined : revision);
@@ -88,9 +88,9 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
     cluster.counts.add("Watch", scope.member.name);
     if (cluster.leader !== scope.member) throw new GrpcStatusError(GRPC.UNAVAILABLE, "not leader");
     const { startRevision } = request;
-    if (startRevision !== 0n && startRevision < meta.oldestRevision) {
-      const compactRevision = meta.oldestRevision;
-      const error = { type: MetaErrorType.DATA_COMPACTED, message: compactedError(startRevision, meta) };
+    if (startRevision !== 0n && startRevision < meta.compactRevision) {
+      const compactRevision = meta.compactRevision;
+      const error = { type: MetaErrorType.DATA_COMPACTED, message: compactedMessage(startRevision, meta) };
       stream.send(create(WatchResponseSchema, { header: { ...header(), error }, compactRevision }));
       throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
@@ -105,7 +105,7 @@ export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   addGlobalConfig(table, scope);
 }
 
-function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
+function addGlobalConfig(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { meta } = cluster;
   const { method } = PD;
@@ -127,12 +127,12 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
     handler: ({ names, configPath }) => {
       const configDir = configDirOf(configPath);
       if (names.length === 0) {
-        const items = meta.range(configDirRange(configDir)).map((entry) => itemOf(entry));
+        const items = meta.range(configDirRange(configDir)).map((entry) => toConfigItem(entry));
         return create(LoadGlobalConfigResponseSchema, { items, revision: meta.revision });
       }
       const items = names.map((name) => {
         const entry = meta.get(utf8Encode(`${configDir}/${name}`));
-        return entry === undefined ? missingItem(name) : itemOf(entry, name);
+        return entry === undefined ? missingItem(name) : toConfigItem(entry, name);
       });
       return create(LoadGlobalConfigResponseSchema, { items });
     },
@@ -140,15 +140,15 @@ function addGlobalConfig(table: ServiceTable, scope: PdScope): void {
   table.serverStream(method.watchGlobalConfig, ({ configPath, revision }, stream) => {
     cluster.counts.add(method.watchGlobalConfig.name, scope.member.name);
     const configDir = configDirOf(configPath);
-    if (revision !== 0n && revision < meta.oldestRevision) {
-      const error = { type: ErrorType.DATA_COMPACTED, message: compactedError(revision, meta) };
+    if (revision !== 0n && revision < meta.compactRevision) {
+      const error = { type: ErrorType.DATA_COMPACTED, message: compactedMessage(revision, meta) };
       stream.send(create(WatchGlobalConfigResponseSchema, { header: { ...okHeader(cluster), error } }));
       throw new GrpcStatusError(GRPC.UNKNOWN, COMPACTED);
     }
     const cancelWatch = meta.watch(configDirRange(configDir), revision, (events) => {
       const changes = events.flatMap(({ entry, previous }) => {
-        if (entry !== undefined) return [itemOf(entry)];
-        return previous === undefined ? [] : [{ ...itemOf(previous), kind: EventType.DELETE }];
+        if (entry !== undefined) return [toConfigItem(entry)];
+        return previous === undefined ? [] : [{ ...toConfigItem(previous), kind: EventType.DELETE }];
       });
       stream.send(create(WatchGlobalConfigResponseSchema, {
         changes,
@@ -165,8 +165,8 @@ const NO_LEASE = "etcdserver: requested lease not found";
 const FUTURE_REVISION = "etcdserver: mvcc: required revision is a future revision";
 const COMPACTED = "etcdserver: mvcc: required revision has been compacted";
 
-function compactedError(revision: bigint, { oldestRevision }: MetaStorage): string {
-  return `required watch revision: ${revision} is smaller than current compact/min revision ${oldestRevision}.`;
+function compactedMessage(revision: bigint, { compactRevision }: MetaStorage): string {
+  return `required watch revision: ${revision} is smaller than current compact/min revision ${compactRevision}.`;
 }
 
 /** The default config path (`globalConfigPath`). */
@@ -186,8 +186,8 @@ function configDirRange(configDir: string): { readonly start: Uint8Array; readon
 }
 
 /** When listing a whole path, PD uses the full key as the name. */
-function itemOf(
-  entry: MetaEntry,
+function toConfigItem(
+  entry: MetaKeyValue,
   name: string = new TextDecoder().decode(entry.key),
 ): MessageInitShape<typeof GlobalConfigItemSchema> & { readonly $typeName?: never } {
   return { name, kind: EventType.PUT, payload: entry.value };
@@ -198,7 +198,7 @@ function missingItem(name: string): MessageInitShape<typeof GlobalConfigItemSche
   return { name, error: { type: ErrorType.GLOBAL_CONFIG_NOT_FOUND, message } };
 }
 
-function entryMessage(entry: MetaEntry): MessageInitShape<typeof KeyValueSchema> {
+function entryMessage(entry: MetaKeyValue): MessageInitShape<typeof KeyValueSchema> {
   const { key, value, createRevision, modRevision, version } = entry;
   return { key, value, createRevision, modRevision, version };
 }

@@ -29,18 +29,18 @@ import {
   checkClusterId,
   errorHeader,
   okHeader,
+  type PdHandlerContext,
   type PdRole,
-  type PdScope,
   pdStream,
   pdUnary,
 } from "./call.ts";
 
 /** Registers the region lookups of the router microservice, which shares PD's view of the regions. */
-export function addRouterMethods(table: ServiceTable, scope: PdScope): void {
+export function addRouterMethods(table: ServiceTable, scope: PdHandlerContext): void {
   addLookupMethods(table, scope, { method: Router.method, role: "any" });
 }
 
-export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
+export function addRegionMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
   const { method } = PD;
   addLookupMethods(table, scope, { method, role: "leader-or-follower" });
@@ -124,7 +124,7 @@ export function addRegionMethods(table: ServiceTable, scope: PdScope): void {
 /** Registers the lookups that PD and the router service share. */
 function addLookupMethods(
   table: ServiceTable,
-  scope: PdScope,
+  scope: PdHandlerContext,
   { method, role }: { readonly method: typeof PD.method | typeof Router.method; readonly role: PdRole },
 ): void {
   const { cluster } = scope;

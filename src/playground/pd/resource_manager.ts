@@ -16,22 +16,23 @@ import { GRPC } from "../../rpc/grpc_status.ts";
 import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import { NULL_KEYSPACE } from "../state/gc_states.ts";
 import { ResourceGroupError } from "../state/resource_groups.ts";
-import { type PdScope, pdStream, pdUnary } from "./call.ts";
+import { type PdHandlerContext, pdStream, pdUnary } from "./call.ts";
 
 /** Registers the ResourceManager service on a PD member or, with `isService`, on a microservice server. */
 export function addResourceManagerMethods(
   table: ServiceTable,
-  scope: PdScope,
+  scope: PdHandlerContext,
   { isService = false }: { readonly isService?: boolean } = {},
 ): void {
   const { cluster } = scope;
   const checkRole = (isWrite: boolean): void =>
-    isService ? checkService(scope, isWrite) : checkPd(scope, isWrite);
+    isService ? checkMicroserviceRole(scope, isWrite) : checkPdRole(scope, isWrite);
   const { resourceGroups: groups } = cluster;
   const { method } = ResourceManager;
   // In PD 8.5, resource groups have no keyspace.
   const hasKeyspaces = cluster.version !== "8.5";
-  const idOf = (value: KeyspaceIDValue | undefined): number => keyspaceOf(hasKeyspaces ? value : undefined);
+  const keyspaceIdOf = (value: KeyspaceIDValue | undefined): number =>
+    keyspaceOf(hasKeyspaces ? value : undefined);
   const attachStats = (keyspaceId: number, group: ResourceGroup, withStats: boolean): ResourceGroup => {
     group.RUStats = withStats ? groups.consumptionOf(keyspaceId, group.name) : undefined;
     return group;
@@ -61,8 +62,8 @@ export function addResourceManagerMethods(
     method.listResourceGroups,
     ({ keyspaceId, withRuStats }) =>
       create(ListResourceGroupsResponseSchema, {
-        groups: groups.list(idOf(keyspaceId)).map((group) =>
-          attachStats(idOf(keyspaceId), group, withRuStats)
+        groups: groups.list(keyspaceIdOf(keyspaceId)).map((group) =>
+          attachStats(keyspaceIdOf(keyspaceId), group, withRuStats)
         ),
       }),
   );
@@ -70,19 +71,23 @@ export function addResourceManagerMethods(
     method.getResourceGroup,
     ({ keyspaceId, resourceGroupName, withRuStats }) =>
       create(GetResourceGroupResponseSchema, {
-        group: attachStats(idOf(keyspaceId), groups.get(idOf(keyspaceId), resourceGroupName), withRuStats),
+        group: attachStats(
+          keyspaceIdOf(keyspaceId),
+          groups.get(keyspaceIdOf(keyspaceId), resourceGroupName),
+          withRuStats,
+        ),
       }),
   );
   addUnary(method.addResourceGroup, ({ group = create(ResourceGroupSchema) }) => {
-    groups.add(idOf(group.keyspaceId), group);
+    groups.add(keyspaceIdOf(group.keyspaceId), group);
     return create(PutResourceGroupResponseSchema, { body: SUCCESS_BODY });
   }, true);
   addUnary(method.modifyResourceGroup, ({ group = create(ResourceGroupSchema) }) => {
-    groups.modify(idOf(group.keyspaceId), group);
+    groups.modify(keyspaceIdOf(group.keyspaceId), group);
     return create(PutResourceGroupResponseSchema, { body: SUCCESS_BODY });
   }, true);
   addUnary(method.deleteResourceGroup, ({ keyspaceId, resourceGroupName }) => {
-    groups.delete(idOf(keyspaceId), resourceGroupName);
+    groups.delete(keyspaceIdOf(keyspaceId), resourceGroupName);
     return create(DeleteResourceGroupResponseSchema, { body: SUCCESS_BODY });
   }, true);
 
@@ -93,7 +98,7 @@ export function addResourceManagerMethods(
     checkRole(false);
     const { clientUniqueId: clientId, targetRequestPeriodMs } = request;
     const responses = request.requests.flatMap((bucketRequest) => {
-      const keyspaceId = idOf(bucketRequest.keyspaceId);
+      const keyspaceId = keyspaceIdOf(bucketRequest.keyspaceId);
       // PD silently omits an unknown group from the response.
       const group = groups.find(keyspaceId, bucketRequest.resourceGroupName);
       if (group === undefined) return [];
@@ -123,7 +128,7 @@ export function addResourceManagerMethods(
 }
 
 /** The microservice rejects writes to group settings, which must go to PD (`rejectMetadataWritesViaGRPC`). */
-function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
+function checkMicroserviceRole({ cluster, member }: PdHandlerContext, isWrite: boolean): void {
   if (cluster.services.resourceManager?.name !== member.name) {
     throw new GrpcStatusError(GRPC.UNAVAILABLE, NOT_LEADER);
   }
@@ -135,7 +140,7 @@ function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
  * In microservice mode, PD handles writes itself and proxies all other requests to the resource manager
  * (`server/resource_group_proxy_service.go`).
  */
-function checkPd({ cluster: { services } }: PdScope, isWrite: boolean): void {
+function checkPdRole({ cluster: { services } }: PdHandlerContext, isWrite: boolean): void {
   const isMicroservice = services.servers.some(({ kind }) => kind === "resource_manager");
   if (isWrite || !isMicroservice || services.resourceManager !== undefined) return;
   throw new GrpcStatusError(GRPC.UNAVAILABLE, "resource manager service is not available");

@@ -17,34 +17,34 @@ import type { Service } from "../../rpc/server.ts";
 import { addHealth } from "../service/health.ts";
 import { GrpcStatusError, ServiceTable } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
-import type { OracleTimestamp, TsoAllocator } from "../state/oracle.ts";
+import type { TsoAllocator, TsoTimestamp } from "../state/oracle.ts";
 import type { KeyspaceGroup } from "../state/services.ts";
-import { checkClusterId, type PdScope, pdStream, pdUnary } from "./call.ts";
+import { checkClusterId, type PdHandlerContext, pdStream, pdUnary } from "./call.ts";
 
 type GroupWithOracle = KeyspaceGroup & { readonly oracle: TsoAllocator };
 
-export function tsoService(scope: PdScope): Service {
+export function createTsoService(scope: PdHandlerContext): Service {
   const { cluster, member } = scope;
   const { method } = TSO;
   const table = new ServiceTable();
 
   pdStream(table, scope, method.tso, () => {
     let oracle = cluster.oracle;
-    const respondInOrder = orderedResponder<TsoResponse>(cluster, () => oracle);
+    const respondInOrder = createOrderedResponder<TsoResponse>(cluster, () => oracle);
     return ({ header, count }) => {
       checkClusterId(cluster, header);
       const mismatch = calleeMismatch(scope, header);
       if (mismatch !== undefined) throw new GrpcStatusError(GRPC.FAILED_PRECONDITION, mismatch);
-      const initialGroup = groupFor(scope, header);
+      const initialGroup = resolveGroup(scope, header);
       oracle = initialGroup.oracle;
       return respondInOrder(() => {
         // The group may have changed during a stall.
-        const group = groupFor(scope, header);
+        const group = resolveGroup(scope, header);
         if (group.isMerging) throw new GrpcStatusError(GRPC.UNKNOWN, mergingMessage(group));
         if (group.primary !== member.name) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NOT_LEADER);
         if (count === 0) throw new GrpcStatusError(GRPC.UNKNOWN, TSO_NO_COUNT);
         const timestamp = group.oracle.next(count);
-        return create(TsoResponseSchema, { header: headerOf(cluster, group.id), count, timestamp });
+        return create(TsoResponseSchema, { header: responseHeader(cluster, group.id), count, timestamp });
       });
     };
   });
@@ -55,7 +55,7 @@ export function tsoService(scope: PdScope): Service {
       const { services } = cluster;
       const reject = (type: ErrorType, message: string) =>
         create(FindGroupByKeyspaceIDResponseSchema, {
-          header: { ...headerOf(cluster, 0), error: { type, message } },
+          header: { ...responseHeader(cluster, 0), error: { type, message } },
         });
       if (header?.clusterId !== cluster.clusterId) {
         return reject(ErrorType.CLUSTER_MISMATCHED, `mismatch cluster id, need ${cluster.clusterId}`);
@@ -67,7 +67,7 @@ export function tsoService(scope: PdScope): Service {
       // A server that is not a member of the group cannot report the group's primary.
       const isGroupMember = group.members.includes(member.name);
       return create(FindGroupByKeyspaceIDResponseSchema, {
-        header: headerOf(cluster, group.id),
+        header: responseHeader(cluster, group.id),
         keyspaceGroup: {
           id: group.id,
           userKind: "basic",
@@ -87,11 +87,11 @@ export function tsoService(scope: PdScope): Service {
     role: "any",
     handler: () => {
       const { groups } = cluster.services;
-      const ownGroups = groups.filter(({ primary }) => primary === member.name);
+      const primaryGroups = groups.filter(({ primary }) => primary === member.name);
       return create(GetMinTSResponseSchema, {
-        header: headerOf(cluster, 0),
-        timestamp: minNextTimestamp(cluster, ownGroups) ?? {},
-        keyspaceGroupsServing: ownGroups.length,
+        header: responseHeader(cluster, 0),
+        timestamp: minNextTimestamp(cluster, primaryGroups) ?? {},
+        keyspaceGroupsServing: primaryGroups.length,
         keyspaceGroupsTotal: groups.length,
       });
     },
@@ -105,7 +105,7 @@ export function tsoService(scope: PdScope): Service {
 }
 
 /** The minimum of the next timestamps of all keyspace groups; undefined if any group has no primary. */
-export function minTimestamp(cluster: Cluster): OracleTimestamp | undefined {
+export function minTimestamp(cluster: Cluster): TsoTimestamp | undefined {
   const { groups } = cluster.services;
   return groups.every(({ primary }) => primary !== undefined) ? minNextTimestamp(cluster, groups) : undefined;
 }
@@ -121,16 +121,16 @@ export function checkTsoService({ services }: Cluster, count: number): void {
 }
 
 /** Returns a function that delays responses during a TSO stall, preserving request order. */
-export function orderedResponder<T>(
+export function createOrderedResponder<T>(
   cluster: Cluster,
   oracle: () => TsoAllocator,
 ): (respond: () => T) => T | Promise<T> {
   let lastResponse: Promise<unknown> | undefined;
   return (respond) => {
-    const waitMs = oracle().waitMs();
+    const waitMs = oracle().remainingStallMs();
     if (waitMs === 0 && lastResponse === undefined) return respond();
     const previousResponse = lastResponse;
-    const response: Promise<T> = new Promise<void>((resolve) => cluster.after(waitMs, resolve))
+    const response: Promise<T> = new Promise<void>((resolve) => cluster.schedule(waitMs, resolve))
       .then(() => previousResponse)
       .then(() => {
         if (lastResponse === response) lastResponse = undefined;
@@ -145,7 +145,10 @@ export function orderedResponder<T>(
  * Returns the group of the request's keyspace; the group ID in the request is ignored. Throws unless this
  * server is a member of the group.
  */
-function groupFor({ cluster, member }: PdScope, header: RequestHeader | undefined): GroupWithOracle {
+function resolveGroup(
+  { cluster, member }: PdHandlerContext,
+  header: RequestHeader | undefined,
+): GroupWithOracle {
   const { services } = cluster;
   const { keyspace, keyspaceGroupId: requestedGroupId = 0 } = header ?? {};
   const group = services.groupOf(keyspace?.case === "keyspaceId" ? keyspace.value : 0);
@@ -157,7 +160,7 @@ function groupFor({ cluster, member }: PdScope, header: RequestHeader | undefine
   );
 }
 
-function calleeMismatch({ member }: PdScope, header: RequestHeader | undefined): string | undefined {
+function calleeMismatch({ member }: PdHandlerContext, header: RequestHeader | undefined): string | undefined {
   const { calleeId = "" } = header ?? {};
   if (calleeId === "" || calleeId === member.address) return undefined;
   return `mismatch callee id, need ${member.url} but got ${calleeId}`;
@@ -166,12 +169,12 @@ function calleeMismatch({ member }: PdScope, header: RequestHeader | undefined):
 function minNextTimestamp(
   { services }: Cluster,
   groups: readonly KeyspaceGroup[],
-): OracleTimestamp | undefined {
+): TsoTimestamp | undefined {
   const timestamps = groups.flatMap(({ id }) => services.group(id)?.oracle.next(1) ?? []);
   return timestamps.sort((a, b) => Number(a.physical - b.physical) || Number(a.logical - b.logical))[0];
 }
 
-function headerOf(
+function responseHeader(
   { clusterId }: Cluster,
   keyspaceGroupId: number,
 ): { readonly clusterId: bigint; readonly keyspaceGroupId: number } {

@@ -9,7 +9,7 @@ import type { ServerStatus } from "../../rpc/server.ts";
 import type { FaultEffect, FaultTarget } from "../faults.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { stringErrorResponse } from "./error_response.ts";
-import { statusOf } from "./table.ts";
+import { toStatus } from "./table.ts";
 
 export interface ResponseSink {
   response(message: Message): void;
@@ -37,7 +37,7 @@ export function deliver(cluster: Cluster, delivery: Delivery): void {
   const plan = cluster.faults.plan(delivery.target);
   if (plan === undefined) return execute(delivery, (response) => delivery.sink.response(response));
   const applyFault = (): void => applyEffect(cluster, delivery, plan.effect);
-  if (plan.delayMs > 0) cluster.after(plan.delayMs, applyFault);
+  if (plan.delayMs > 0) cluster.schedule(plan.delayMs, applyFault);
   else applyFault();
 }
 
@@ -80,9 +80,9 @@ function applyEffect(cluster: Cluster, delivery: Delivery, effect: FaultEffect |
     case "cut":
       return executeIf(delivery, effect.isExecuted, () => sink.disconnect());
     case "duplicate":
-      return execute(delivery, (first) => {
-        sink.response(first);
-        execute(delivery, (second) => sink.response(second));
+      return execute(delivery, (firstResponse) => {
+        sink.response(firstResponse);
+        execute(delivery, (secondResponse) => sink.response(secondResponse));
       });
     case "corrupt":
       return execute(delivery, () => sink.corrupt());
@@ -111,7 +111,7 @@ function execute(delivery: Delivery, onDone: (response: Message) => void): void 
 
 function failWith({ sink }: Delivery, error: unknown): void {
   if (error instanceof InternalFailure) sink.fail(error.status);
-  else sink.end(statusOf(error));
+  else sink.end(toStatus(error));
 }
 
 /** Thrown by a handler to fail a command without a response. */

@@ -27,7 +27,7 @@ export function stringErrorResponse(output: DescMessage, message: string, debug:
 }
 
 /** Formats an error for the `abort` field of a pair, as TiKV does. */
-export function abortOf(error: unknown): string {
+export function formatAbort(error: unknown): string {
   if (error instanceof StorageError) return error.debug;
   if (error instanceof RaftStoreError) return `Error(Kv(Error(Request(message: "${error.message}"))))`;
   throw error;

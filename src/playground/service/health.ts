@@ -23,7 +23,7 @@ export function addHealth(table: ServiceTable, cluster: Cluster, host: HealthHos
   const { check, watch } = Health.method;
   const { storeId, member } = host;
   const name = member ?? `store-${storeId}`;
-  table.call(check, ({ call }) => {
+  table.unary(check, ({ call }) => {
     cluster.counts.add(check.name, name);
     deliver(cluster, {
       target: () => ({ method: check.name, storeId, member, regionId: undefined, keys: [] }),

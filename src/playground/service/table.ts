@@ -50,7 +50,7 @@ export class ServiceTable {
   readonly #serviceNames = new Set<string>();
 
   /** Registers a unary method whose handler sends the response itself. */
-  call(method: DescMethodUnary, handler: (call: UnaryCall) => void): void {
+  unary(method: DescMethodUnary, handler: (call: UnaryCall) => void): void {
     this.#add(method, (call) => {
       let lastMessage: Uint8Array | undefined;
       return {
@@ -59,7 +59,7 @@ export class ServiceTable {
         },
         onEnd: () => {
           const request = decode(method.input, lastMessage, call);
-          if (request !== undefined) guard(call, () => handler({ call, method, request }));
+          if (request !== undefined) runCatching(call, () => handler({ call, method, request }));
         },
       };
     });
@@ -72,7 +72,9 @@ export class ServiceTable {
     this.#add(method, (call) => ({
       onMessage: (message) => {
         const request = decode(method.input, message, call);
-        if (request !== undefined) guard(call, () => handler(request, streamOf(method.output, call)));
+        if (request !== undefined) {
+          runCatching(call, () => handler(request, createResponseStream(method.output, call)));
+        }
       },
     }));
   }
@@ -82,11 +84,11 @@ export class ServiceTable {
     handler: (stream: ResponseStream<MessageShape<O>>) => RequestSink<MessageShape<I>>,
   ): void {
     this.#add(method, (call) => {
-      const sink = handler(streamOf(method.output, call));
+      const sink = handler(createResponseStream(method.output, call));
       return {
         onMessage: (message) => {
           const request = decode(method.input, message, call);
-          if (request !== undefined) guard(call, () => sink.onRequest(request));
+          if (request !== undefined) runCatching(call, () => sink.onRequest(request));
         },
         onEnd: () => sink.onEnd === undefined ? call.end() : sink.onEnd(),
       };
@@ -103,7 +105,7 @@ export class ServiceTable {
         ? `unknown method ${method} for service ${service}`
         : `unknown service ${service}`;
       call.end({ code: GRPC.UNIMPLEMENTED, message });
-      return { onMessage: ignore };
+      return { onMessage: noop };
     };
   }
 
@@ -116,12 +118,15 @@ export class ServiceTable {
   }
 }
 
-export function statusOf(error: unknown): ServerStatus {
+export function toStatus(error: unknown): ServerStatus {
   if (error instanceof GrpcStatusError) return { code: error.code, message: error.message };
   return { code: GRPC.INTERNAL, message: error instanceof Error ? error.message : String(error) };
 }
 
-function streamOf<O extends DescMessage>(output: O, call: ServerCall): ResponseStream<MessageShape<O>> {
+function createResponseStream<O extends DescMessage>(
+  output: O,
+  call: ServerCall,
+): ResponseStream<MessageShape<O>> {
   return {
     call,
     send: (response) => {
@@ -144,12 +149,12 @@ function decode<I extends DescMessage>(
   }
 }
 
-function guard(call: ServerCall, action: () => void): void {
+function runCatching(call: ServerCall, action: () => void): void {
   try {
     action();
   } catch (error) {
-    call.end(statusOf(error));
+    call.end(toStatus(error));
   }
 }
 
-function ignore(): void {}
+function noop(): void {}

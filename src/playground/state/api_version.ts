@@ -40,7 +40,7 @@ const TXN_PREFIX = 0x78;
 const TIDB_META_PREFIX = 0x6d;
 const TIDB_TABLE_PREFIX = 0x74;
 
-export class ApiRules {
+export class ApiVersionRules {
   readonly version: ApiVersionName;
   #firstMode: CommandMode | undefined;
   /** Whether raw pairs can have a TTL. */

@@ -12,7 +12,7 @@ import { Faults } from "../faults.ts";
 import type { FeedFaults } from "../feed/faults.ts";
 import { MvccEngine } from "../mvcc/engine.ts";
 import { WatchedMap } from "../watched_map.ts";
-import { ApiRules, type ApiVersionName } from "./api_version.ts";
+import { type ApiVersionName, ApiVersionRules } from "./api_version.ts";
 import { Flows } from "./flows.ts";
 import { GcStates } from "./gc_states.ts";
 import { type Keyspace, Keyspaces } from "./keyspaces.ts";
@@ -150,7 +150,7 @@ export class CallCounts {
 export class Cluster {
   readonly environment: Environment;
   readonly clusterId: bigint;
-  readonly rules: ApiRules;
+  readonly rules: ApiVersionRules;
   readonly limits: ClusterLimits;
   readonly stores: Map<bigint, StoreState> = new Map();
   readonly members: MemberState[] = [];
@@ -202,7 +202,7 @@ export class Cluster {
     const { clock, random } = options.environment;
     this.environment = options.environment;
     this.clusterId = options.clusterId;
-    this.rules = new ApiRules(options.apiVersion);
+    this.rules = new ApiVersionRules(options.apiVersion);
     this.#mode = options.mode ?? (options.apiVersion === "v1ttl" ? "raw" : undefined);
     this.limits = options.limits;
     this.crashAction = options.crashAction;
@@ -251,7 +251,7 @@ export class Cluster {
   }
 
   /** Restores the counters stored in a data directory. */
-  resume(stored: {
+  restoreCounters(stored: {
     readonly physicalMs: bigint;
     readonly lastId: bigint;
     readonly mode: ClusterMode | undefined;
@@ -260,7 +260,7 @@ export class Cluster {
     this.#lastId = stored.lastId;
     this.#mode ??= stored.mode;
     this.externalTimestamp = stored.externalTimestamp;
-    this.oracle.resume(stored.physicalMs);
+    this.oracle.restorePhysical(stored.physicalMs);
     this.#minCausalTs = this.mvcc.nextTs();
   }
 
@@ -358,7 +358,7 @@ export class Cluster {
   }
 
   /** Throws if the store does not exist or is a tombstone. */
-  storeOf(id: bigint): StoreState {
+  requireStore(id: bigint): StoreState {
     const store = this.stores.get(id);
     if (store === undefined || store.nodeState === "removed") throw new RangeError(`Cannot find store ${id}`);
     return store;
@@ -501,7 +501,7 @@ export class Cluster {
   }
 
   /** Runs the callback later, unless the cluster is closed first. */
-  after(ms: number, callback: () => void): void {
+  schedule(ms: number, callback: () => void): void {
     const timer = this.environment.clock.timer(ms, () => {
       this.#timers.delete(timer);
       callback();

@@ -39,7 +39,7 @@ export class Flows {
     if (regionId === 0n) return undefined;
     const isRead = READ_METHODS.test(method);
     const { keys, bytes } = measureMessage(isRead ? exchange.response : exchange.request);
-    const flow = this.#current(regionId)[isRead ? "read" : "write"];
+    const flow = this.#currentWindow(regionId)[isRead ? "read" : "write"];
     flow.queries++;
     flow.keys += keys;
     flow.bytes += bytes;
@@ -47,10 +47,10 @@ export class Flows {
   }
 
   of(regionId: bigint): Readonly<Record<FlowKind, Readonly<Flow>>> {
-    return this.#current(regionId);
+    return this.#currentWindow(regionId);
   }
 
-  #current(regionId: bigint): FlowWindow {
+  #currentWindow(regionId: bigint): FlowWindow {
     const now = this.#clock.now();
     let window = this.#windows.get(regionId);
     if (window === undefined || now - window.sinceMs >= FLOW_WINDOW_MS) {

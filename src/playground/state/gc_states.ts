@@ -67,7 +67,7 @@ export class GcStates {
    * Returns a keyspace's GC state, creating it if needed. As in PD, expired barriers remain until the
    * transaction safe point is next advanced.
    */
-  of(keyspaceId: number): GcState {
+  getOrCreate(keyspaceId: number): GcState {
     let state = this.states.get(keyspaceId);
     if (state === undefined) {
       state = { txnSafePoint: 0n, gcSafePoint: 0n, barriers: new Map() };
@@ -88,7 +88,7 @@ export class GcStates {
 
   /** Advances the transaction safe point toward `target`, up to the lowest barrier. It never decreases. */
   advanceTxnSafePoint(keyspaceId: number, target: bigint): TxnSafePointAdvance {
-    const state = this.of(keyspaceId);
+    const state = this.getOrCreate(keyspaceId);
     const oldSafePoint = state.txnSafePoint;
     if (target < oldSafePoint) {
       throw gcError(
@@ -117,7 +117,7 @@ export class GcStates {
 
   /** Advances the GC safe point, which must not exceed the transaction safe point. Returns the old value. */
   advanceGcSafePoint(keyspaceId: number, target: bigint): bigint {
-    const state = this.of(keyspaceId);
+    const state = this.getOrCreate(keyspaceId);
     const oldSafePoint = state.gcSafePoint;
     if (target < oldSafePoint) {
       throw gcError(
@@ -141,7 +141,7 @@ export class GcStates {
     if (ttlSeconds <= 0n) throw invalidArgument("ttl", `${ttlSeconds}s`);
     checkBarrierId(id, keyspaceId);
     if (keyspaceId === "global") this.#checkGlobalBarrierTs(ts);
-    const { txnSafePoint } = this.of(keyspaceId === "global" ? NULL_KEYSPACE : keyspaceId);
+    const { txnSafePoint } = this.getOrCreate(keyspaceId === "global" ? NULL_KEYSPACE : keyspaceId);
     if (ts < txnSafePoint) {
       throw gcError(
         "GCBarrierTSBehindTxnSafePoint",
@@ -176,7 +176,7 @@ export class GcStates {
   }
 
   barriersOf(keyspaceId: number | "global"): Map<string, GcBarrier> {
-    return keyspaceId === "global" ? this.#globalBarriers : this.of(keyspaceId).barriers;
+    return keyspaceId === "global" ? this.#globalBarriers : this.getOrCreate(keyspaceId).barriers;
   }
 
   #expire(barriers: Map<string, GcBarrier>): void {

@@ -25,9 +25,9 @@ export interface MaxTsLimit {
 /** Applies `action-on-invalid-update` to a timestamp that is too far ahead of PD. */
 export function checkMaxTs({ oracle, action, isPdReachable }: MaxTsLimit, update: MaxTsUpdate): void {
   const { ts, source, isExact } = update;
-  if (ts <= oracle.highest) return;
+  if (ts <= oracle.maxAllocatedTs) return;
   // If PD is unreachable, the store cannot validate the timestamp and accepts it.
-  if (!isPdReachable() || oracle.waitMs() > TSO_TIMEOUT_MS) return;
+  if (!isPdReachable() || oracle.remainingStallMs() > TSO_TIMEOUT_MS) return;
   const { physical, logical } = oracle.next(1);
   const limit = ((isExact ? physical : physical + MAX_DRIFT_MS) << 18n) + logical;
   if (ts <= limit || action === "log") return;

@@ -7,7 +7,7 @@ import { SortedMap } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 
 /** etcd's `KeyValue`. */
-export interface MetaEntry {
+export interface MetaKeyValue {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly createRevision: bigint;
@@ -19,8 +19,8 @@ export interface MetaEntry {
 export interface MetaEvent {
   readonly key: Uint8Array;
   readonly revision: bigint;
-  readonly entry: MetaEntry | undefined;
-  readonly previous: MetaEntry | undefined;
+  readonly entry: MetaKeyValue | undefined;
+  readonly previous: MetaKeyValue | undefined;
 }
 
 /** A put, or a delete if there is no value. */
@@ -32,29 +32,29 @@ export interface MetaWrite {
 type Watcher = (events: readonly MetaEvent[]) => void;
 
 export class MetaStorage {
-  readonly entries: SortedMap<MetaEntry> = new SortedMap();
+  readonly entries: SortedMap<MetaKeyValue> = new SortedMap();
   readonly #watchers = new Map<Watcher, KeyRange>();
   /** The events since the last compaction, numbered from 0. */
   readonly history: WatchedMap<number, MetaEvent> = new WatchedMap();
   #revision = 1n;
-  #oldestRevision = 0n;
+  #compactRevision = 0n;
 
   get revision(): bigint {
     return this.#revision;
   }
 
   /** The earliest revision that can still be read. */
-  get oldestRevision(): bigint {
-    return this.#oldestRevision;
+  get compactRevision(): bigint {
+    return this.#compactRevision;
   }
 
   /** The entries of a range in key order, at the given or current revision. */
-  range(range: KeyRange, revision: bigint = this.#revision): readonly MetaEntry[] {
+  range(range: KeyRange, revision: bigint = this.#revision): readonly MetaKeyValue[] {
     const entries = revision < this.#revision ? this.#entriesAt(revision) : this.entries;
     return [...entries.ascending(range)].map(({ value }) => value);
   }
 
-  get(key: Uint8Array): MetaEntry | undefined {
+  get(key: Uint8Array): MetaKeyValue | undefined {
     return this.entries.get(key);
   }
 
@@ -69,7 +69,7 @@ export class MetaStorage {
         this.entries.delete(key);
         events.push({ key: previous.key, revision, entry: undefined, previous });
       } else {
-        const entry: MetaEntry = {
+        const entry: MetaKeyValue = {
           key: key.slice(),
           value: value.slice(),
           createRevision: previous?.createRevision ?? revision,
@@ -109,18 +109,18 @@ export class MetaStorage {
 
   /** Discards the history before the current revision. */
   compact(): void {
-    this.#oldestRevision = this.#revision;
+    this.#compactRevision = this.#revision;
     this.history.clear();
   }
 
   /** Restores the revisions stored in a data directory. */
-  resume(revision: bigint, oldestRevision: bigint): void {
+  restoreRevisions(revision: bigint, compactRevision: bigint): void {
     this.#revision = revision;
-    this.#oldestRevision = oldestRevision;
+    this.#compactRevision = compactRevision;
   }
 
-  #entriesAt(revision: bigint): SortedMap<MetaEntry> {
-    const entries = new SortedMap<MetaEntry>();
+  #entriesAt(revision: bigint): SortedMap<MetaKeyValue> {
+    const entries = new SortedMap<MetaKeyValue>();
     for (const { key, value } of this.entries.ascending({ start: EMPTY, end: EMPTY })) {
       entries.set(key, value);
     }

@@ -3,7 +3,7 @@
 import type { Clock } from "../../async/time/clock.ts";
 
 /** The last timestamp of a batch. */
-export interface OracleTimestamp {
+export interface TsoTimestamp {
   readonly physical: bigint;
   readonly logical: bigint;
 }
@@ -17,14 +17,14 @@ export class TsoAllocator {
   #stalledUntil = -Infinity;
   #physical = 0n;
   #logical = 0n;
-  #highest = 0n;
+  #maxAllocatedTs = 0n;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /** Allocates `count` consecutive timestamps and returns the largest. */
-  next(count: number): OracleTimestamp {
+  next(count: number): TsoTimestamp {
     const now = BigInt(this.#clock.wallNow()) + this.#offsetMs;
     if (now > this.#physical) {
       this.#physical = now;
@@ -37,7 +37,7 @@ export class TsoAllocator {
     }
     this.#logical += batchSize;
     const lastTs = this.current();
-    if (lastTs > this.#highest) this.#highest = lastTs;
+    if (lastTs > this.#maxAllocatedTs) this.#maxAllocatedTs = lastTs;
     return { physical: this.#physical, logical: this.#logical };
   }
 
@@ -53,15 +53,15 @@ export class TsoAllocator {
    * Restores the physical time after a restart. If the wall clock is behind `physicalMs`, the difference is
    * kept as an offset. Without it, the physical time would stall and locks would not expire.
    */
-  resume(physicalMs: bigint): void {
+  restorePhysical(physicalMs: bigint): void {
     const aheadMs = physicalMs - BigInt(this.#clock.wallNow());
     if (aheadMs > 0n) this.#offsetMs = aheadMs;
     this.advancePast(physicalMs << 18n);
   }
 
   /** The largest timestamp ever allocated, even before a backward jump. */
-  get highest(): bigint {
-    return this.#highest;
+  get maxAllocatedTs(): bigint {
+    return this.#maxAllocatedTs;
   }
 
   /** The last allocated timestamp. */
@@ -76,7 +76,7 @@ export class TsoAllocator {
   }
 
   /** The remaining time of the current stall. */
-  waitMs(): number {
+  remainingStallMs(): number {
     return Math.max(0, this.#stalledUntil - this.#clock.now());
   }
 

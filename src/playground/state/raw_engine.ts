@@ -37,7 +37,7 @@ export interface EngineSwapResult {
   readonly hasSwapped: boolean;
 }
 
-export interface StoredRaw {
+export interface StoredRawValue {
   readonly value: Uint8Array;
   /** The expiry time in Unix seconds; undefined without a TTL. */
   readonly expiresAt: bigint | undefined;
@@ -48,7 +48,7 @@ const MAX_U64 = 0xffff_ffff_ffff_ffffn;
 /** The raw data of the cluster. All stores share it, so replicas never differ. */
 export class RawEngine {
   readonly #clock: Clock;
-  readonly families: Readonly<Record<ColumnFamily, SortedMap<StoredRaw>>> = {
+  readonly cfs: Readonly<Record<ColumnFamily, SortedMap<StoredRawValue>>> = {
     default: new SortedMap(),
     lock: new SortedMap(),
     write: new SortedMap(),
@@ -58,39 +58,39 @@ export class RawEngine {
     this.#clock = clock;
   }
 
-  get(family: ColumnFamily, key: Uint8Array): Uint8Array | undefined {
-    return this.#getUnexpired(family, key)?.value;
+  get(columnFamily: ColumnFamily, key: Uint8Array): Uint8Array | undefined {
+    return this.#getUnexpired(columnFamily, key)?.value;
   }
 
   /** The remaining TTL in seconds; 0 without a TTL, and undefined if the key does not exist. */
-  ttl(family: ColumnFamily, key: Uint8Array): bigint | undefined {
-    const stored = this.#getUnexpired(family, key);
+  ttl(columnFamily: ColumnFamily, key: Uint8Array): bigint | undefined {
+    const stored = this.#getUnexpired(columnFamily, key);
     if (stored === undefined) return undefined;
     return stored.expiresAt === undefined ? 0n : stored.expiresAt - unixSeconds(this.#clock);
   }
 
   /** A `ttlSeconds` of 0 means no TTL. */
-  put(family: ColumnFamily, pair: RawPair, ttlSeconds: bigint): void {
+  put(columnFamily: ColumnFamily, pair: RawPair, ttlSeconds: bigint): void {
     // Copy: requests are decoded as views of network buffers, which may be reused.
-    this.families[family].set(pair.key.slice(), {
+    this.cfs[columnFamily].set(pair.key.slice(), {
       value: pair.value.slice(),
-      expiresAt: this.expiryOf(ttlSeconds),
+      expiresAt: this.ttlToExpiry(ttlSeconds),
     });
   }
 
-  delete(family: ColumnFamily, key: Uint8Array): void {
-    this.families[family].delete(key);
+  delete(columnFamily: ColumnFamily, key: Uint8Array): void {
+    this.cfs[columnFamily].delete(key);
   }
 
-  deleteRange(family: ColumnFamily, range: KeyRange): void {
-    this.families[family].deleteRange(range);
+  deleteRange(columnFamily: ColumnFamily, range: KeyRange): void {
+    this.cfs[columnFamily].deleteRange(range);
   }
 
-  scan(family: ColumnFamily, scan: RawScan): RawPair[] {
+  scan(columnFamily: ColumnFamily, scan: RawScan): RawPair[] {
     const pairs: RawPair[] = [];
     if (scan.limit <= 0) return pairs;
     const now = unixSeconds(this.#clock);
-    const map = this.families[family];
+    const map = this.cfs[columnFamily];
     for (const { key, value } of scan.isReverse ? map.descending(scan.range) : map.ascending(scan.range)) {
       if (isExpired(value, now)) continue;
       pairs.push({ key, value: scan.keysOnly ? EMPTY : value.value });
@@ -101,7 +101,7 @@ export class RawEngine {
 
   /** Writes if the current value equals `expected`. An undefined `expected` requires the key to be absent. */
   compareAndSwap(
-    family: ColumnFamily,
+    columnFamily: ColumnFamily,
     pair: RawPair,
     options: {
       readonly expected: Uint8Array | undefined;
@@ -109,13 +109,13 @@ export class RawEngine {
       readonly isDelete: boolean;
     },
   ): EngineSwapResult {
-    const previous = this.get(family, pair.key);
+    const previous = this.get(columnFamily, pair.key);
     const isMatch = previous === undefined || options.expected === undefined
       ? previous === options.expected
       : equalBytes(previous, options.expected);
     if (!isMatch) return { previous, hasSwapped: false };
-    if (options.isDelete) this.delete(family, pair.key);
-    else this.put(family, pair, options.ttlSeconds);
+    if (options.isDelete) this.delete(columnFamily, pair.key);
+    else this.put(columnFamily, pair, options.ttlSeconds);
     return { previous, hasSwapped: true };
   }
 
@@ -125,7 +125,7 @@ export class RawEngine {
     let pairs = 0n;
     let bytes = 0;
     const now = unixSeconds(this.#clock);
-    for (const { key, value } of this.families.default.ascending(range)) {
+    for (const { key, value } of this.cfs.default.ascending(range)) {
       if (isExpired(value, now)) continue;
       const keyAndValue = concatBytes(decodeKey(key), value.value);
       checksum ^= crc64(keyAndValue);
@@ -138,13 +138,13 @@ export class RawEngine {
   /** The unexpired keys of the default CF, in order. */
   *keysIn(range: KeyRange): Generator<Uint8Array, void> {
     const now = unixSeconds(this.#clock);
-    for (const { key, value } of this.families.default.ascending(range)) {
+    for (const { key, value } of this.cfs.default.ascending(range)) {
       if (!isExpired(value, now)) yield key;
     }
   }
 
-  #getUnexpired(family: ColumnFamily, key: Uint8Array): StoredRaw | undefined {
-    const stored = this.families[family].get(key);
+  #getUnexpired(columnFamily: ColumnFamily, key: Uint8Array): StoredRawValue | undefined {
+    const stored = this.cfs[columnFamily].get(key);
     return stored === undefined || isExpired(stored, unixSeconds(this.#clock)) ? undefined : stored;
   }
 
@@ -152,13 +152,13 @@ export class RawEngine {
    * Converts a TTL to an expiry time. The addition saturates, as in TiKV's `ttl_to_expire_ts`, so a huge TTL
    * never expires.
    */
-  expiryOf(ttlSeconds: bigint): bigint | undefined {
+  ttlToExpiry(ttlSeconds: bigint): bigint | undefined {
     if (ttlSeconds === 0n) return undefined;
     const expiresAt = unixSeconds(this.#clock) + ttlSeconds;
     return expiresAt > MAX_U64 ? MAX_U64 : expiresAt;
   }
 }
 
-function isExpired(stored: StoredRaw, nowSeconds: bigint): boolean {
+function isExpired(stored: StoredRawValue, nowSeconds: bigint): boolean {
   return stored.expiresAt !== undefined && stored.expiresAt <= nowSeconds;
 }

@@ -29,7 +29,7 @@ export class RawLog {
   }
 
   /** The latest change of each key in the range, if it is after `ts`. */
-  after(range: KeyRange, ts: bigint): RawChange[] {
+  changesAfter(range: KeyRange, ts: bigint): RawChange[] {
     return [...this.latest.ascending(range)].map(({ value }) => value).filter((change) => change.ts > ts);
   }
 }

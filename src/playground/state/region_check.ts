@@ -166,7 +166,7 @@ function checkEpoch(
   if (epoch.version === region.version) return;
   const currentEpoch = `conf_ver: ${region.confVer} version: ${region.version}`;
   const requestEpoch = `conf_ver: ${epoch.confVer} version: ${epoch.version}`;
-  const regions = [region, ...siblingsOf(cluster, storeId, region, epoch.version)];
+  const regions = [region, ...collectSiblings(cluster, storeId, region, epoch.version)];
   throw new RaftStoreError({
     message:
       `EpochNotMatch current epoch of region ${region.id} is ${currentEpoch}, but you sent ${requestEpoch}`,
@@ -178,7 +178,12 @@ function checkEpoch(
  * The left siblings that may have split off since the request's epoch (`collect_sibling_region` in TiKV's
  * `fsm/peer.rs`, for right-derived splits).
  */
-function siblingsOf(cluster: Cluster, storeId: bigint, region: Region, requestVersion: bigint): Region[] {
+function collectSiblings(
+  cluster: Cluster,
+  storeId: bigint,
+  region: Region,
+  requestVersion: bigint,
+): Region[] {
   let maxVersion = region.version;
   if (requestVersion >= maxVersion) return [];
   let versionGap = maxVersion - requestVersion;

@@ -243,9 +243,9 @@ export class RegionMap {
   }
 
   #update(region: Region): Region {
-    const replaced = this.#require(region.id);
-    this.#replace([replaced], [region]);
-    if (replaced.leader?.id !== region.leader?.id) this.#notify({ kind: "leader", region });
+    const oldRegions = this.#require(region.id);
+    this.#replace([oldRegions], [region]);
+    if (oldRegions.leader?.id !== region.leader?.id) this.#notify({ kind: "leader", region });
     return region;
   }
 
@@ -254,10 +254,10 @@ export class RegionMap {
   }
 
   /** Replaces adjacent regions with new ones that cover the same range. */
-  #replace(replaced: readonly Region[], newRegions: readonly Region[]): void {
+  #replace(oldRegions: readonly Region[], newRegions: readonly Region[]): void {
     this.#all = undefined;
     this.#regionsByStore = undefined;
-    for (const region of replaced) {
+    for (const region of oldRegions) {
       // Keep the entry of a surviving ID instead of deleting and reinserting it: deleted entries slow down
       // `Map` lookups until the next rehash.
       if (!newRegions.some(({ id }) => id === region.id)) this.#byId.delete(region.id);
@@ -268,7 +268,7 @@ export class RegionMap {
     }
     // The first new region has replaced the old entry with the same start key. After a merge, delete the
     // other start keys.
-    for (const { start } of replaced.slice(newRegions.length)) this.byStart.delete(start);
+    for (const { start } of oldRegions.slice(newRegions.length)) this.byStart.delete(start);
   }
 }
 
@@ -285,22 +285,26 @@ export function groupByStore(regions: readonly Region[]): ReadonlyMap<bigint, re
 }
 
 /** The index of the region that contains the key, in a sorted list without gaps. */
-export function indexOfKey(sorted: readonly Region[], key: Uint8Array): number {
+export function indexOfKey(sortedRegions: readonly Region[], key: Uint8Array): number {
   let low = 0;
-  let high = sorted.length;
+  let high = sortedRegions.length;
   while (low + 1 < high) {
     const middle = (low + high) >> 1;
-    if (compareBytes(regionAt(sorted, middle).start, key) <= 0) low = middle;
+    if (compareBytes(regionAt(sortedRegions, middle).start, key) <= 0) low = middle;
     else high = middle;
   }
   return low;
 }
 
 /** The regions that overlap the range. A `limit` of 0 is unlimited. */
-export function regionsIn(sorted: readonly Region[], range: KeyRange, limit: number): readonly Region[] {
+export function regionsIn(
+  sortedRegions: readonly Region[],
+  range: KeyRange,
+  limit: number,
+): readonly Region[] {
   const result: Region[] = [];
-  for (let i = indexOfKey(sorted, range.start); i < sorted.length; i++) {
-    const region = regionAt(sorted, i);
+  for (let i = indexOfKey(sortedRegions, range.start); i < sortedRegions.length; i++) {
+    const region = regionAt(sortedRegions, i);
     if (range.end.length > 0 && compareBytes(region.start, range.end) >= 0) break;
     if (limit > 0 && result.length >= limit) break;
     result.push(region);
@@ -320,8 +324,8 @@ export function peerOn(region: Region, storeId: bigint): Peer | undefined {
   return region.peers.find((peer) => peer.storeId === storeId);
 }
 
-function regionAt(sorted: readonly Region[], index: number): Region {
-  const region = sorted[index];
+function regionAt(sortedRegions: readonly Region[], index: number): Region {
+  const region = sortedRegions[index];
   if (region === undefined) throw new RangeError(`Cannot find a region at index ${index}`);
   return region;
 }
@@ -331,6 +335,8 @@ function storeSetKey(region: Region): string {
 }
 
 export function sortedUnique(keys: readonly Uint8Array[]): Uint8Array[] {
-  const sorted = [...keys].sort(compareBytes);
-  return sorted.filter((key, index) => index === 0 || compareBytes(key, sorted[index - 1] ?? EMPTY) !== 0);
+  const sortedRegions = [...keys].sort(compareBytes);
+  return sortedRegions.filter((key, index) =>
+    index === 0 || compareBytes(key, sortedRegions[index - 1] ?? EMPTY) !== 0
+  );
 }

@@ -24,7 +24,7 @@ export function setLag(cluster: Cluster, storeId: bigint, ms: number): void {
   const { oracle } = cluster;
   const now = oracle.physicalMs() << 18n;
   const sinceTs = now > oracle.current() ? now : oracle.current();
-  cluster.storeOf(storeId).lag = ms === 0 ? undefined : { ms, sinceMs, sinceTs };
+  cluster.requireStore(storeId).lag = ms === 0 ? undefined : { ms, sinceMs, sinceTs };
 }
 
 /**
@@ -83,10 +83,10 @@ export function waitForReadIndex(cluster: Cluster, read: ReplicaReadRequest): Pr
 function isReady(cluster: Cluster, { region, storeId }: ReplicaReadRequest, requestedAt: number): boolean {
   const leader = cluster.regions.byId(region.id)?.leader;
   if (leader === undefined || cluster.stores.get(leader.storeId)?.isRunning !== true) return false;
-  return appliedMs(cluster, cluster.stores.get(storeId)) >= requestedAt;
+  return appliedUpToMs(cluster, cluster.stores.get(storeId)) >= requestedAt;
 }
 
-function appliedMs(cluster: Cluster, store: StoreState | undefined): number {
+function appliedUpToMs(cluster: Cluster, store: StoreState | undefined): number {
   const now = cluster.environment.clock.now();
   return store?.lag === undefined ? now : Math.max(store.lag.sinceMs, now - store.lag.ms);
 }
@@ -108,7 +108,9 @@ async function waitUntilReady(
         serverIsBusy: { reason: "deadline is exceeded" },
       });
     }
-    await new Promise<void>((resolve) => cluster.after(Math.min(remainingMs, READ_INDEX_RETRY_MS), resolve));
+    await new Promise<void>((resolve) =>
+      cluster.schedule(Math.min(remainingMs, READ_INDEX_RETRY_MS), resolve)
+    );
     assertLeader(cluster.regions.byId(read.region.id) ?? read.region);
   }
 }

@@ -106,11 +106,11 @@ export class ResourceGroups {
 
   /** The total consumption that clients have reported. */
   consumptionOf(keyspaceId: number, name: string): Consumption {
-    return this.#usageOf(keyspaceId, name).consumption;
+    return this.#getUsage(keyspaceId, name).consumption;
   }
 
   consume(keyspaceId: number, name: string, delta: Consumption): void {
-    const { consumption } = this.#usageOf(keyspaceId, name);
+    const { consumption } = this.#getUsage(keyspaceId, name);
     const [sum, increment] = [consumption, delta] as unknown as Record<string, number | bigint>[];
     for (const { localName } of ConsumptionSchema.fields) {
       const [a, b]: (number | bigint | undefined)[] = [sum?.[localName], increment?.[localName]];
@@ -125,10 +125,10 @@ export class ResourceGroups {
   }): Grant {
     const settings = group.rUSettings?.rU?.settings;
     if (settings === undefined) return { tokens: 0, trickleMs: 0 };
-    return this.#usageOf(keyspaceId, group.name).bucket.request(request, settings, now);
+    return this.#getUsage(keyspaceId, group.name).bucket.request(request, settings, now);
   }
 
-  #usageOf(keyspaceId: number, name: string): Usage {
+  #getUsage(keyspaceId: number, name: string): Usage {
     const path = etcdPathOf(keyspaceId, name);
     let usage = this.#usage.get(path);
     if (usage === undefined) {
@@ -211,19 +211,19 @@ export interface TokenGrantRequest {
  */
 export class TokenBucket {
   #tokens: number | undefined;
-  #filledAt = 0;
+  #refilledAt = 0;
   /** The time of each client's last request. */
   readonly #clients = new Map<bigint, number>();
 
   /** Grants tokens under the group's current settings. */
   request(request: TokenGrantRequest, settings: TokenLimitSettings, now: number): Grant {
     const burst = Number(settings.burstLimit);
-    if (burst === UNLIMITED || request.tokens <= 0) {
+    if (burst === UNLIMITED_BURST || request.tokens <= 0) {
       if (request.tokens <= 0) this.#clients.delete(request.clientId);
       return { tokens: Math.max(0, request.tokens), trickleMs: 0 };
     }
-    const rate = Number(settings.fillRate) + (burst === MODERATED ? MODERATED_RATE : 0);
-    this.#fill(now, { rate, burst: burst === MODERATED ? rate : burst });
+    const rate = Number(settings.fillRate) + (burst === MODERATED_BURST ? MODERATED_RATE : 0);
+    this.#refill(now, { rate, burst: burst === MODERATED_BURST ? rate : burst });
     this.#clients.set(request.clientId, now);
     for (const [id, requestedAt] of this.#clients) {
       if (now - requestedAt >= CLIENT_EXPIRY_MS) this.#clients.delete(id);
@@ -231,12 +231,12 @@ export class TokenBucket {
     return this.#grant(request, rate / this.#clients.size);
   }
 
-  #fill(now: number, { rate, burst }: { readonly rate: number; readonly burst: number }): void {
+  #refill(now: number, { rate, burst }: { readonly rate: number; readonly burst: number }): void {
     if (this.#tokens === undefined) this.#tokens = burst > 0 ? INITIAL_TOKENS : 0;
     else if (burst > 0) {
-      this.#tokens = Math.min(burst, this.#tokens + rate * (now - this.#filledAt) / 1_000);
+      this.#tokens = Math.min(burst, this.#tokens + rate * (now - this.#refilledAt) / 1_000);
     }
-    this.#filledAt = now;
+    this.#refilledAt = now;
   }
 
   #grant({ tokens: requestedTokens, periodMs }: TokenGrantRequest, rate: number): Grant {
@@ -259,8 +259,8 @@ export class TokenBucket {
   }
 }
 
-const UNLIMITED = -1;
-const MODERATED = -2;
+const UNLIMITED_BURST = -1;
+const MODERATED_BURST = -2;
 const MODERATED_RATE = 10_000;
 /** The initial token balance of a group. The first refill caps it at the burst limit. */
 const INITIAL_TOKENS = 100_000;

@@ -57,7 +57,7 @@ export interface FinishedOperator {
 export type PdServerConfig = Record<string, Record<string, unknown>>;
 
 /** The JSON form in which the scheduling state is persisted. Maps are stored as entry lists. */
-export interface SavedScheduling {
+export interface SerializedScheduling {
   readonly rules: readonly (readonly [string, PlacementRule])[];
   readonly groups: readonly (readonly [string, RuleGroup])[];
   readonly labels: readonly (readonly [string, LabelRule])[];
@@ -133,7 +133,7 @@ export class Scheduling {
     return (this.schedulers.get(name)?.pausedUntilMs ?? 0) > this.#clock.wallNow();
   }
 
-  saved(): SavedScheduling {
+  serialize(): SerializedScheduling {
     const { rules, groups, labels, schedulers, settings } = this;
     return {
       rules: [...rules],
@@ -144,7 +144,7 @@ export class Scheduling {
     };
   }
 
-  restore(saved: SavedScheduling): void {
+  restore(saved: SerializedScheduling): void {
     replaceEntries(this.rules, saved.rules);
     replaceEntries(this.groups, saved.groups);
     replaceEntries(this.labels, saved.labels);

@@ -9,7 +9,7 @@ import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcError, NULL_KEYSPACE }
 import { unixSeconds } from "./oracle.ts";
 
 /** An update of a service safe point. A TTL that is not positive removes it. */
-export interface ServiceUpdate {
+export interface ServiceSafePointUpdate {
   readonly id: string;
   readonly ts: bigint;
   readonly ttlSeconds: bigint;
@@ -19,7 +19,10 @@ export interface ServiceUpdate {
  * Updates a service safe point, unless the new value is below the minimum of all services. Returns the
  * resulting minimum.
  */
-export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }: ServiceUpdate): GcBarrier {
+export function updateServiceSafePoint(
+  cluster: Cluster,
+  { id, ts, ttlSeconds }: ServiceSafePointUpdate,
+): GcBarrier {
   if (ttlSeconds <= 0n) removeServiceSafePoint(cluster, id);
   const minimum = loadMinServiceSafePoint(cluster);
   if (ttlSeconds <= 0n || ts < minimum.ts) return minimum;
@@ -29,7 +32,7 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
   if (id === GC_WORKER_ID && expiresAt !== undefined) {
     throw new GcError("TTL of gc_worker's service safe point must be infinity");
   }
-  const state = cluster.gc.of(NULL_KEYSPACE);
+  const state = cluster.gc.getOrCreate(NULL_KEYSPACE);
   const { path, name } = serviceKeyOf(cluster, id);
   if (name === undefined) {
     const value = `{"service_id":${JSON.stringify(id)},"expired_at":${
@@ -47,7 +50,7 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
  */
 function removeServiceSafePoint(cluster: Cluster, id: string): void {
   if (id === GC_WORKER_ID) throw new GcError("cannot remove service safe point of gc_worker");
-  const state = cluster.gc.of(NULL_KEYSPACE);
+  const state = cluster.gc.getOrCreate(NULL_KEYSPACE);
   const { path, name } = serviceKeyOf(cluster, id);
   if (path === gcSafePointPath(cluster)) state.gcSafePoint = 0n;
   if (name === undefined) cluster.meta.write([{ key: utf8Encode(path) }]);
@@ -64,14 +67,14 @@ export function loadGcSafePoint(cluster: Cluster): bigint {
   if (cluster.meta.get(utf8Encode(gcSafePointPath(cluster))) !== undefined) {
     throw new GcError("[PD:strconv:ErrStrconvParseUint]strconv.ParseUint: invalid syntax");
   }
-  return cluster.gc.of(NULL_KEYSPACE).gcSafePoint;
+  return cluster.gc.getOrCreate(NULL_KEYSPACE).gcSafePoint;
 }
 
 /** Advances the GC safe point, ignoring service safe points, and returns its new value. */
 export function updateGcSafePoint(cluster: Cluster, target: bigint): bigint {
   const currentSafePoint = loadGcSafePoint(cluster);
   if (target <= currentSafePoint) return currentSafePoint;
-  cluster.gc.of(NULL_KEYSPACE).gcSafePoint = target;
+  cluster.gc.getOrCreate(NULL_KEYSPACE).gcSafePoint = target;
   cluster.gc.onGcSafePoint(NULL_KEYSPACE, target);
   return target;
 }
@@ -80,7 +83,7 @@ export function updateGcSafePoint(cluster: Cluster, target: bigint): bigint {
  * Deletes the expired service safe points and returns the lowest remaining one. Ties are broken by key order.
  */
 function loadMinServiceSafePoint(cluster: Cluster): GcBarrier {
-  const { barriers, txnSafePoint } = cluster.gc.of(NULL_KEYSPACE);
+  const { barriers, txnSafePoint } = cluster.gc.getOrCreate(NULL_KEYSPACE);
   const now = unixSeconds(cluster.environment.clock);
   for (const [name, { expiresAt = now }] of barriers) if (expiresAt < now) barriers.delete(name);
   const gcWorker: GcBarrier = { id: GC_WORKER_ID, ts: txnSafePoint, expiresAt: undefined };

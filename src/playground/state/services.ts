@@ -64,7 +64,7 @@ export class Services {
   readonly #options: ServicesOptions;
   readonly #groups = new Map<number, TsoGroupRecord>();
   #resourceManager: string | undefined;
-  #nextGroup = 1;
+  #nextGroupId = 1;
   /** Incremented by each change to the keyspace groups. */
   revision = 1n;
 
@@ -82,10 +82,10 @@ export class Services {
 
   /** Whether the TSO microservice allocates timestamps. PD takes over when no TSO server is running. */
   get hasTsoService(): boolean {
-    return this.running("tso").length > 0;
+    return this.runningServers("tso").length > 0;
   }
 
-  running(kind: ServiceKind): ServiceServer[] {
+  runningServers(kind: ServiceKind): ServiceServer[] {
     return this.servers.filter((server) => server.kind === kind && server.isRunning);
   }
 
@@ -113,7 +113,7 @@ export class Services {
   }
 
   /** Registers a started server, then assigns missing group members and elects missing primaries. */
-  join(server: ServiceServer): void {
+  register(server: ServiceServer): void {
     if (!this.servers.includes(server)) this.servers.push(server);
     server.isRunning = true;
     const { kind: service, url } = server;
@@ -132,7 +132,7 @@ export class Services {
   }
 
   /** Deregisters a stopped server. Unless `isElecting`, another server takes over immediately. */
-  leave(server: ServiceServer, isElecting: boolean): void {
+  deregister(server: ServiceServer, isElecting: boolean): void {
     server.isRunning = false;
     this.#write(`${server.kind}/registry/${server.url}`);
     for (const group of this.#groups.values()) {
@@ -170,13 +170,13 @@ export class Services {
    * the source groups have allocated.
    */
   split(keyspaces: readonly number[]): number {
-    const id = this.#nextGroup++;
+    const id = this.#nextGroupId++;
     const oracle = new TsoAllocator(this.#options.clock);
     const tsoServers = this.servers.filter(({ kind }) => kind === "tso").map(({ name }) => name);
     for (const keyspace of keyspaces) {
       const source = this.#groups.get(this.groupOf(keyspace).id);
       source?.keyspaces.delete(keyspace);
-      if (source !== undefined) oracle.advancePast(source.oracle.highest);
+      if (source !== undefined) oracle.advancePast(source.oracle.maxAllocatedTs);
     }
     const members = Array.from(
       { length: Math.min(REPLICAS, tsoServers.length) },
@@ -202,7 +202,7 @@ export class Services {
     const source = this.#requireGroup(id);
     if (id === 0) throw new RangeError("Cannot merge group 0: it is the one that others are merged into");
     for (const keyspace of source.keyspaces) target.keyspaces.add(keyspace);
-    target.oracle.advancePast(source.oracle.highest);
+    target.oracle.advancePast(source.oracle.maxAllocatedTs);
     target.isMerging = true;
     this.#elect(source, undefined);
     this.#groups.delete(id);
@@ -219,7 +219,7 @@ export class Services {
 
   /** Elects a running server for each TSO group, and for the resource manager, that has no primary. */
   electPrimaries(): void {
-    const running = this.running("tso").map(({ name }) => name);
+    const running = this.runningServers("tso").map(({ name }) => name);
     for (const group of this.#groups.values()) {
       // PD replaces group members that are down (`allocNodesToAllKeyspaceGroups`).
       const runningMembers = this.#runningMembers(group);
@@ -234,7 +234,9 @@ export class Services {
         );
       }
     }
-    if (this.#resourceManager === undefined) this.#electManager(this.running("resource_manager")[0]?.name);
+    if (this.#resourceManager === undefined) {
+      this.#electManager(this.runningServers("resource_manager")[0]?.name);
+    }
   }
 
   #elect(group: TsoGroupRecord, name: string | undefined): void {

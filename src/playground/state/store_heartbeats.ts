@@ -9,7 +9,7 @@ import { unixSeconds } from "./oracle.ts";
 import type { RegionMap } from "./regions.ts";
 
 /** The store state that a heartbeat reports. */
-interface ReportingStore {
+interface HeartbeatSource {
   readonly id: bigint;
   readonly isRunning: boolean;
   readonly slowScore: number;
@@ -74,7 +74,7 @@ export class StoreHeartbeats {
   }
 
   /** The latest heartbeat of a store. A stopped store sends no new ones. */
-  of(store: ReportingStore): HeartbeatRecord["stats"] | undefined {
+  latestStats(store: HeartbeatSource): HeartbeatRecord["stats"] | undefined {
     const lastHeartbeat = this.#lastHeartbeats.get(store.id);
     const now = unixSeconds(this.#clock);
     if (

@@ -20,7 +20,7 @@ import {
 import type { RequestSink, ResponseStream } from "../service/table.ts";
 import { healthFeedback } from "./admin.ts";
 import { isClusterIdMismatch, type StoreCommand, type StoreScope } from "./command.ts";
-import { isUndecodable, lacksCommand } from "./release.ts";
+import { isUndecodable, isUnsupportedCommand } from "./release.ts";
 
 /** The store that serves a stream. */
 export interface BatchHost {
@@ -64,12 +64,12 @@ export function serveBatch(
     const responses = readyResponses;
     readyResponses = [];
     const now = cluster.environment.clock.now();
-    const isFeedbackDue = now - lastFeedbackAt >= FEEDBACK_INTERVAL_MS;
-    if (isFeedbackDue) lastFeedbackAt = now;
+    const needsFeedback = now - lastFeedbackAt >= FEEDBACK_INTERVAL_MS;
+    if (needsFeedback) lastFeedbackAt = now;
     stream.send(create(BatchCommandsResponseSchema, {
       responses: responses.map(({ response }) => response),
       requestIds: responses.map(({ id }) => id),
-      ...(isFeedbackDue ? { healthFeedback: healthFeedback(host.scope) } : {}),
+      ...(needsFeedback ? { healthFeedback: healthFeedback(host.scope) } : {}),
     }));
   };
   const push = (entry: BatchResponse): void => {
@@ -81,15 +81,15 @@ export function serveBatch(
     if (isHalfClosed && pendingCommands === 0) stream.end();
   };
 
-  const sinkOf = (id: bigint, batchCase: string): ResponseSink => {
-    const responseOf = (response: Message): BatchResponse["response"] =>
+  const createSink = (id: bigint, batchCase: string): ResponseSink => {
+    const toBatchResponse = (response: Message): BatchResponse["response"] =>
       ({ cmd: { case: batchCase, value: response } }) as unknown as BatchResponse["response"];
     return {
       response: (message) => {
-        push({ id, response: responseOf(message) });
+        push({ id, response: toBatchResponse(message) });
         settle();
       },
-      respondWithWrongId: (message) => push({ id: id + WRONG_ID_OFFSET, response: responseOf(message) }),
+      respondWithWrongId: (message) => push({ id: id + WRONG_ID_OFFSET, response: toBatchResponse(message) }),
       corrupt: () => {
         stream.call.send(CORRUPT_MESSAGE);
       },
@@ -110,7 +110,7 @@ export function serveBatch(
   const handleCommand = (id: bigint, cmd: BatchCommandsRequest["requests"][number]["cmd"]): void => {
     pendingCommands++;
     const command = host.commands.get(cmd.case ?? "");
-    if (cmd.case === undefined || (command !== undefined && lacksCommand(host.scope, command))) {
+    if (cmd.case === undefined || (command !== undefined && isUnsupportedCommand(host.scope, command))) {
       // A command that the emulated TiKV version does not support gets an empty response.
       push({ id, response: {} });
       return settle();
@@ -124,7 +124,7 @@ export function serveBatch(
         });
         settle();
       };
-      return delayTime >= MIN_EMPTY_DELAY_MS ? cluster.after(Number(delayTime), response) : response();
+      return delayTime >= MIN_EMPTY_DELAY_MS ? cluster.schedule(Number(delayTime), response) : response();
     }
     if (command === undefined) {
       cluster.counts.add(cmd.case, `store-${host.scope.storeId}`);
@@ -139,7 +139,7 @@ export function serveBatch(
     deliver(cluster, {
       target: host.target(command, request),
       output: command.method.output,
-      sink: sinkOf(id, cmd.case),
+      sink: createSink(id, cmd.case),
       execute: () => host.run(command, request),
     });
   };

@@ -17,7 +17,7 @@ import { RaftStoreError } from "../errors.ts";
 import { MvccError } from "../mvcc/mvcc_error.ts";
 import { scanKeys } from "../mvcc/read.ts";
 import { readPoolCommand, type StoreCommand, type StoreScope } from "./command.ts";
-import { openForRead, readViewOf } from "./txn_access.ts";
+import { createReadView, prepareRead } from "./txn_access.ts";
 import { scanRange } from "./txn_read.ts";
 
 export const COPROCESSOR: readonly StoreCommand[] = [
@@ -46,7 +46,7 @@ function checksum(
   },
 ): Response {
   const read = { ts: startTs, source: "coprocessor", isExact: false, isAllowedInFlashback: true };
-  const { region } = openForRead(scope, context, read);
+  const { region } = prepareRead(scope, context, read);
   const buckets = scope.cluster.bucketsOf(region);
   const requestBucketsVersion = context?.bucketsVersion ?? 0n;
   if (buckets !== undefined && requestBucketsVersion !== 0n && requestBucketsVersion < buckets.version) {
@@ -62,7 +62,7 @@ function checksum(
       // Here an empty end is the smallest key, not unbounded.
       const range = scanRange(region, encodeBytes(start), encodeBytes(end));
       const scanRequest = { range, limit: Infinity, isReverse: false, keysOnly: false, sampleStep: 0 };
-      for (const item of scanKeys(scope.cluster.mvcc.cfs, scanRequest, readViewOf(context, startTs))) {
+      for (const item of scanKeys(scope.cluster.mvcc.cfs, scanRequest, createReadView(context, startTs))) {
         if (item.kind === "error") throw new MvccError(item.error);
         if (!startsWith(item.key, newPrefix)) {
           return create(ResponseSchema, { otherError: `Wrong prefix expect: [${newPrefix.join(", ")}]` });

@@ -24,22 +24,22 @@ import {
   type StoreScope,
 } from "./command.ts";
 import { COPROCESSOR } from "./coprocessor.ts";
-import { RAW_READS } from "./raw_read.ts";
-import { RAW_WRITES } from "./raw_write.ts";
-import { dropUnsupportedFields, isUndecodable, lacksCommand } from "./release.ts";
-import { isTiFlash, tiflashService } from "./tiflash.ts";
-import { TXN_LOCKS } from "./txn_lock.ts";
-import { TXN_RANGES } from "./txn_range.ts";
-import { TXN_READS } from "./txn_read.ts";
-import { TXN_WRITES } from "./txn_write.ts";
+import { RAW_READ_COMMANDS } from "./raw_read.ts";
+import { RAW_WRITE_COMMANDS } from "./raw_write.ts";
+import { dropUnsupportedFields, isUndecodable, isUnsupportedCommand } from "./release.ts";
+import { createTiFlashService, isTiFlash } from "./tiflash.ts";
+import { TXN_LOCK_COMMANDS } from "./txn_lock.ts";
+import { TXN_RANGE_COMMANDS } from "./txn_range.ts";
+import { TXN_READ_COMMANDS } from "./txn_read.ts";
+import { TXN_WRITE_COMMANDS } from "./txn_write.ts";
 
 const COMMANDS: readonly StoreCommand[] = [
-  ...RAW_READS,
-  ...RAW_WRITES,
-  ...TXN_READS,
-  ...TXN_WRITES,
-  ...TXN_LOCKS,
-  ...TXN_RANGES,
+  ...RAW_READ_COMMANDS,
+  ...RAW_WRITE_COMMANDS,
+  ...TXN_READ_COMMANDS,
+  ...TXN_WRITE_COMMANDS,
+  ...TXN_LOCK_COMMANDS,
+  ...TXN_RANGE_COMMANDS,
   ...COPROCESSOR,
   ...ADMIN_COMMANDS,
 ];
@@ -59,7 +59,7 @@ const SKIPS_CLUSTER_ID_CHECK: ReadonlySet<string> = new Set([
 ]);
 
 /** The metadata key that requests forwarding of the call to another store. */
-const FORWARDED_HOST = "tikv-forwarded-host";
+const FORWARDED_HOST_HEADER = "tikv-forwarded-host";
 
 export interface StoreProcesses {
   /** Drops a store's connections. */
@@ -67,13 +67,13 @@ export interface StoreProcesses {
   stop(storeId: bigint): void;
 }
 
-export function storeService(cluster: Cluster, storeId: bigint, processes: StoreProcesses): Service {
+export function createStoreService(cluster: Cluster, storeId: bigint, processes: StoreProcesses): Service {
   const localService = buildService(createBatchHost({ cluster, storeId }, processes));
-  const tiflash = tiflashService(cluster, storeId, localService);
+  const tiflash = createTiFlashService(cluster, storeId, localService);
   const forwardedServices = new Map<bigint, Service>();
   return (call) => {
     if (isTiFlash(cluster.stores.get(storeId)?.labels)) return tiflash(call);
-    const host = call.metadata[FORWARDED_HOST];
+    const host = call.metadata[FORWARDED_HOST_HEADER];
     const target = host === undefined ? undefined : storeAt(cluster, host);
     if (host === undefined || target?.id === storeId) return localService(call);
     if (target === undefined || !target.isRunning) {
@@ -131,7 +131,7 @@ function createBatchHost(scope: StoreScope, processes: StoreProcesses): BatchHos
         return onError(error);
       }
     },
-    target: (command, request) => () => targetOf(storeId, command, request),
+    target: (command, request) => () => faultTargetOf(storeId, command, request),
   };
 }
 
@@ -150,7 +150,7 @@ function crash(
   return new GrpcStatusError(CONNECTION_LOST.code, CONNECTION_LOST.message);
 }
 
-function targetOf(storeId: bigint, command: StoreCommand, request: Message): FaultTarget {
+function faultTargetOf(storeId: bigint, command: StoreCommand, request: Message): FaultTarget {
   return {
     method: command.method.name,
     storeId,
@@ -164,8 +164,10 @@ function buildService(host: BatchHost): Service {
   const { cluster, storeId } = host.scope;
   const table = new ServiceTable();
   for (const command of COMMANDS) {
-    table.call(command.method, ({ call, request }) => {
-      if (lacksCommand(host.scope, command)) return call.end({ code: GRPC.UNIMPLEMENTED, message: "" });
+    table.unary(command.method, ({ call, request }) => {
+      if (isUnsupportedCommand(host.scope, command)) {
+        return call.end({ code: GRPC.UNIMPLEMENTED, message: "" });
+      }
       if (isUndecodable(host.scope, request)) {
         return call.end({ code: GRPC.INTERNAL, message: "Failed to deserialize response message" });
       }

@@ -18,8 +18,8 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { Panic } from "../errors.ts";
-import { abortOf } from "../service/error_response.ts";
-import { type ApiRules, type RequestRange, StorageError } from "../state/api_version.ts";
+import { formatAbort } from "../service/error_response.ts";
+import { type ApiVersionRules, type RequestRange, StorageError } from "../state/api_version.ts";
 import type { RawPair } from "../state/raw_engine.ts";
 import {
   checkKeyInRegion,
@@ -30,7 +30,7 @@ import {
 import { clampToRegion, type Region } from "../state/regions.ts";
 import { readPoolCommand, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
 
-export const RAW_READS: readonly StoreCommand[] = [
+export const RAW_READ_COMMANDS: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.rawGet, "RawGet", (scope, { context, cf, key }) => {
     const { rules, raw } = scope.cluster;
     rules.checkKeys("raw_get", "raw", context?.apiVersion ?? 0, [key]);
@@ -54,7 +54,7 @@ export const RAW_READS: readonly StoreCommand[] = [
         checkRawReadInRegion(rules, region, encoded);
       } catch (error) {
         // TiKV reports this in the pair, not as a region error of the response.
-        pairs.push({ error: { abort: abortOf(error) } });
+        pairs.push({ error: { abort: formatAbort(error) } });
         continue;
       }
       const value = raw.get(columnFamily, encoded);
@@ -156,7 +156,7 @@ interface RawScanOptions {
  * Rejects a key outside the region. On API V2 a get is a seek, which fails with KeyNotInRegion. On API V1 it
  * fails with an error string instead of a region error.
  */
-export function checkRawReadInRegion({ version }: ApiRules, region: Region, key: Uint8Array): void {
+export function checkRawReadInRegion({ version }: ApiVersionRules, region: Region, key: Uint8Array): void {
   if (version === "v2") checkKeyInRegion(region, key);
   else checkReadInRegion(region, key);
 }

@@ -23,15 +23,15 @@ import type { Region } from "../state/regions.ts";
 import { checkKeySizes, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
 import { checkRawReadInRegion } from "./raw_read.ts";
 
-export const RAW_WRITES: readonly StoreCommand[] = [
+export const RAW_WRITE_COMMANDS: readonly StoreCommand[] = [
   storeCommand(Tikv.method.rawPut, "RawPut", (scope, { context, cf, key, value, ttl, forCas }) => {
     const { cluster } = scope;
     cluster.rules.checkKeys(forCas ? "raw_atomic_store" : "raw_put", "raw", context?.apiVersion ?? 0, [key]);
     // Atomic writes go through the scheduler, which does not check the key size.
     if (!forCas) checkKeySizes(scope, [key]);
     checkTtlAllowed(cluster, [ttl]);
-    const family = cluster.rules.columnFamily(cf);
-    put(scope, context, family, [{ key, value, ttl }]);
+    const columnFamily = cluster.rules.columnFamily(cf);
+    put(scope, context, columnFamily, [{ key, value, ttl }]);
     return create(RawPutResponseSchema);
   }),
 
@@ -44,7 +44,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
       context?.apiVersion ?? 0,
       keys,
     );
-    const family = cluster.rules.columnFamily(cf);
+    const columnFamily = cluster.rules.columnFamily(cf);
     if (!forCas) checkKeySizes(scope, keys);
     const pairTtls = expandTtls(ttls, pairs.length);
     checkTtlAllowed(cluster, pairTtls);
@@ -58,7 +58,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     put(
       scope,
       context,
-      family,
+      columnFamily,
       pairs.map(({ key, value }, index) => ({ key, value, ttl: pairTtls[index] ?? 0n })),
     );
     return create(RawBatchPutResponseSchema);
@@ -82,10 +82,10 @@ export const RAW_WRITES: readonly StoreCommand[] = [
       context?.apiVersion ?? 0,
       keys,
     );
-    const family = cluster.rules.columnFamily(cf);
+    const columnFamily = cluster.rules.columnFamily(cf);
     if (!forCas) checkKeySizes(scope, keys);
     assertNotEmpty(keys, forCas);
-    remove(scope, context, family, keys);
+    remove(scope, context, columnFamily, keys);
     return create(RawBatchDeleteResponseSchema);
   }),
 
@@ -97,7 +97,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
       start: startKey,
       end: endKey,
     }]);
-    const family = rules.columnFamily(cf);
+    const columnFamily = rules.columnFamily(cf);
     const region = checkRegionForWrite(scope, context);
     const start = rules.encodeRawKey(startKey);
     const end = endKey.length === 0 ? endKey : rules.encodeRawKey(endKey);
@@ -106,7 +106,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
       throw new RaftStoreError({ message: "invalid delete range command, start_key is not before end_key" });
     }
     checkRangeInRegion(region, { start, end });
-    cluster.raw.deleteRange(family, { start, end });
+    cluster.raw.deleteRange(columnFamily, { start, end });
     cluster.rawLog.deleteRange({ start, end });
     return create(RawDeleteRangeResponseSchema);
   }),
@@ -116,7 +116,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     const { rules } = cluster;
     const { context, key, value, ttl } = request;
     rules.checkKeys("raw_compare_and_swap", "raw", context?.apiVersion ?? 0, [key]);
-    const family = rules.columnFamily(request.cf);
+    const columnFamily = rules.columnFamily(request.cf);
     checkTtlAllowed(cluster, [ttl]);
     const region = checkRegionForWrite(scope, context);
     const encoded = rules.encodeRawKey(key);
@@ -124,7 +124,7 @@ export const RAW_WRITES: readonly StoreCommand[] = [
     checkEntrySize(cluster, region, entryBytes(cluster, [{ key: encoded, value }]));
     // TiKV 8.5 ignores the `delete` flag and writes the value.
     const isDelete = request.delete && cluster.version !== "8.5";
-    const { previous, hasSwapped } = cluster.raw.compareAndSwap(family, { key: encoded, value }, {
+    const { previous, hasSwapped } = cluster.raw.compareAndSwap(columnFamily, { key: encoded, value }, {
       expected: request.previousNotExist ? undefined : request.previousValue,
       ttlSeconds: ttl,
       isDelete,
@@ -161,7 +161,7 @@ function checkRegionForWrite(scope: StoreScope, context: Context | undefined): R
 function put(
   scope: StoreScope,
   context: Context | undefined,
-  family: ColumnFamily,
+  columnFamily: ColumnFamily,
   pairs: readonly RawWrite[],
 ): void {
   const { cluster } = scope;
@@ -169,8 +169,8 @@ function put(
   const encoded = pairs.map((pair) => ({ ...pair, key: cluster.rules.encodeRawKey(pair.key) }));
   checkEntrySize(cluster, region, entryBytes(cluster, encoded));
   for (const { key } of encoded) checkWriteKeyInRegion(cluster, region, key);
-  for (const pair of encoded) cluster.raw.put(family, pair, pair.ttl);
-  if (family === "default") notifyObservers(cluster, region, encoded);
+  for (const pair of encoded) cluster.raw.put(columnFamily, pair, pair.ttl);
+  if (columnFamily === "default") notifyObservers(cluster, region, encoded);
 }
 
 /** On API V2, the key in a KeyNotInRegion error includes its inverted timestamp suffix. */
@@ -201,7 +201,7 @@ function notifyObservers(
   const changes = pairs.map(({ key, value, ttl }) => ({
     key,
     value,
-    expiresAt: raw.expiryOf(ttl) ?? 0n,
+    expiresAt: raw.ttlToExpiry(ttl) ?? 0n,
     ts,
   }));
   if (hasCausalTs) rawLog.add(changes);
@@ -211,15 +211,15 @@ function notifyObservers(
 function remove(
   scope: StoreScope,
   context: Context | undefined,
-  family: ColumnFamily,
+  columnFamily: ColumnFamily,
   keys: readonly Uint8Array[],
 ): void {
   const { cluster } = scope;
   const region = checkRegionForWrite(scope, context);
   const encoded = keys.map((key) => cluster.rules.encodeRawKey(key));
   for (const key of encoded) checkWriteKeyInRegion(cluster, region, key);
-  for (const key of encoded) cluster.raw.delete(family, key);
-  if (family === "default") {
+  for (const key of encoded) cluster.raw.delete(columnFamily, key);
+  if (columnFamily === "default") {
     notifyObservers(cluster, region, encoded.map((key) => ({ key, value: undefined, ttl: 0n })));
   }
 }

@@ -7,7 +7,7 @@ import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import { Panic } from "../errors.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 
-export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boolean {
+export function isUnsupportedCommand(scope: StoreScope, { method }: StoreCommand): boolean {
   return versionNumber(scope) < (FIRST_RELEASE[method.name] ?? 0);
 }
 

@@ -15,7 +15,7 @@ export function isTiFlash(labels: ReadonlyMap<string, string> | undefined): bool
 }
 
 /** Serves only IsAlive and the health service; analytical queries are not emulated. */
-export function tiflashService(cluster: Cluster, storeId: bigint, health: Service): Service {
+export function createTiFlashService(cluster: Cluster, storeId: bigint, health: Service): Service {
   const { name, parent, output } = Tikv.method.isAlive;
   return (call) => {
     const [, service = "", method = ""] = call.path.split("/");

@@ -86,7 +86,7 @@ export interface ReadAccessOptions extends MaxTsUpdate {
 }
 
 /** Checks the region for a read, and updates max_ts to make the snapshot repeatable (`prepare_snap_ctx`). */
-export function openForRead(
+export function prepareRead(
   scope: StoreScope,
   context: Context | undefined,
   read: ReadAccessOptions,
@@ -110,7 +110,7 @@ export function openForRead(
 }
 
 /** Checks the region for a write command, and rejects keys outside it. */
-export function openForWrite(
+export function prepareWrite(
   scope: StoreScope,
   context: Context | undefined,
   keys: readonly Uint8Array[],
@@ -167,11 +167,11 @@ export function applyWrites(scope: RegionScope, txn: MvccTxn, options: ApplyOpti
 }
 
 /** The execution details of a write: its Raft entry size, for RU v2 accounting. */
-export function writeDetailsOf(txn: MvccTxn): MessageInitShape<typeof ExecDetailsV2Schema> {
+export function writeExecDetails(txn: MvccTxn): MessageInitShape<typeof ExecDetailsV2Schema> {
   return { ruV2: { raftstoreStoreWriteTriggerWbBytes: BigInt(txn.sizeBytes()) } };
 }
 
-export function readViewOf(context: Context | undefined, ts: bigint): ReadView {
+export function createReadView(context: Context | undefined, ts: bigint): ReadView {
   return {
     ts,
     isolation: ISOLATIONS[context?.isolationLevel ?? IsolationLevel.SI] ?? "snapshot",

@@ -23,7 +23,7 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { Panic, RaftStoreError } from "../errors.ts";
-import { lockInfoOf } from "../mvcc/lock_info.ts";
+import { toLockInfo } from "../mvcc/lock_info.ts";
 import { type ResumeOutcome, WAIT_FOR_LOCK_TIMEOUT_MS } from "../mvcc/lock_manager.ts";
 import { extractKeyError, type LockInfoInit, MvccError } from "../mvcc/mvcc_error.ts";
 import {
@@ -42,21 +42,21 @@ import {
   checkTxnKeys,
   encodeKeys,
   needsExactTs,
-  openForWrite,
+  prepareWrite,
   txnCommand,
 } from "./txn_access.ts";
 
-export const TXN_LOCKS: readonly StoreCommand[] = [
+export const TXN_LOCK_COMMANDS: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvPessimisticLock, "PessimisticLock", (scope, request) => {
     const { context, startVersion, waitTimeout } = request;
     const { mvcc } = scope.cluster;
-    const params = parametersOf(request);
-    const targets = targetsOf(request);
+    const params = toLockParameters(request);
+    const targets = toLockKeys(request);
     const keys = targets.map(({ key }) => key);
     checkTxnKeys(scope, "acquire_pessimistic_lock", context, keys);
     checkKeySizes(scope, keys);
     assertKeys("acquirepessimisticlock", keys);
-    const region = openForWrite(scope, context, keys);
+    const region = prepareWrite(scope, context, keys);
     const txn = mvcc.begin(scope.storeId, startVersion);
     const outcome = acquirePessimisticLocks(txn, targets, params);
     applyWrites(region, txn, { isInMemory: true });
@@ -83,7 +83,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kVPessimisticRollback, "PessimisticRollback", (scope, request) => {
     const { context, startVersion, forUpdateTs } = request;
     const keys = encodeKeys(request.keys);
-    const target = openForWrite(scope, context, keys);
+    const target = prepareWrite(scope, context, keys);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     if (keys.length > 0) rollbackPessimistic(txn, keys, forUpdateTs);
     else rollbackPessimisticRange(txn, target.region, forUpdateTs);
@@ -94,7 +94,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvTxnHeartBeat, "TxnHeartBeat", (scope, request) => {
     const { context, primaryLock, startVersion, adviseLockTtl, minCommitTs } = request;
     const key = encodeBytes(primaryLock);
-    const target = openForWrite(scope, context, [key]);
+    const target = prepareWrite(scope, context, [key]);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     const lock = heartBeat(txn, key, adviseLockTtl, minCommitTs);
     applyWrites(target, txn);
@@ -103,7 +103,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
 
   txnCommand(Tikv.method.kvCheckTxnStatus, "CheckTxnStatus", (scope, request) => {
     const key = encodeBytes(request.primaryKey);
-    const target = openForWrite(scope, request.context, [key]);
+    const target = prepareWrite(scope, request.context, [key]);
     const isExact = needsExactTs(request.context);
     const txn = scope.cluster.mvcc.begin(scope.storeId, request.lockTs, { isExact });
     const status = checkTxnStatus(txn, key, {
@@ -125,7 +125,7 @@ export const TXN_LOCKS: readonly StoreCommand[] = [
     const { context, startVersion } = request;
     const keys = encodeKeys(request.keys);
     assertKeys("CheckSecondaryLocks", keys);
-    const target = openForWrite(scope, context, keys);
+    const target = prepareWrite(scope, context, keys);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion, { isExact: needsExactTs(context) });
     const status = checkSecondaryLocks(txn, keys);
     applyWrites(target, txn);
@@ -155,7 +155,7 @@ function resumeLock(
   target: LockKey,
   params: LockParameters,
 ): ResumeOutcome {
-  const region = openForWrite(scope, context, [target.key]);
+  const region = prepareWrite(scope, context, [target.key]);
   const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
   const outcome = acquirePessimisticLocks(txn, [target], params);
   // A resumed request does not mark shared locks shrink-only. It fails with KeyIsLocked, and the client's
@@ -169,7 +169,7 @@ function resumeLock(
   return { kind: "locked", result: outcome.results[0] ?? { kind: "empty" } };
 }
 
-function parametersOf(request: PessimisticLockRequest): LockParameters {
+function toLockParameters(request: PessimisticLockRequest): LockParameters {
   return {
     primary: copyBytes(request.primaryLock),
     startTs: request.startVersion,
@@ -184,7 +184,7 @@ function parametersOf(request: PessimisticLockRequest): LockParameters {
   };
 }
 
-function targetsOf({ mutations }: PessimisticLockRequest): LockKey[] {
+function toLockKeys({ mutations }: PessimisticLockRequest): LockKey[] {
   return mutations.map(({ op, key, assertion }) => {
     if (op !== Op.PessimisticLock && op !== Op.SharedPessimisticLock) {
       throw new Panic("mismatch Op in pessimistic lock mutations");
@@ -255,7 +255,7 @@ function statusResponse(status: MvccTxnStatus): CheckTxnStatusResponse {
     case "alive": {
       const { lock, isMinCommitTsPushed } = status;
       // TiKV sets the `key` of the returned lock to the lock's primary key.
-      const lockInfo = lockInfoOf(encodeBytes(lock.primary), lock);
+      const lockInfo = toLockInfo(encodeBytes(lock.primary), lock);
       const action = isMinCommitTsPushed ? Action.MinCommitTSPushed : Action.NoAction;
       return create(CheckTxnStatusResponseSchema, { action, lockTtl: lock.ttlMs, lockInfo });
     }

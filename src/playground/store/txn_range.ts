@@ -20,14 +20,14 @@ import type { Cluster } from "../state/cluster.ts";
 import { checkRangeInRegion, checkRegion } from "../state/region_check.ts";
 import { clampToRegion } from "../state/regions.ts";
 import type { StoreCommand } from "./command.ts";
-import { applyWrites, openForWrite, txnCommand } from "./txn_access.ts";
+import { applyWrites, prepareWrite, txnCommand } from "./txn_access.ts";
 
-export const TXN_RANGES: readonly StoreCommand[] = [
+export const TXN_RANGE_COMMANDS: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvDeleteRange, "DeleteRange", (scope, { context, startKey, endKey, notifyOnly }) => {
     const { rules } = scope.cluster;
     rules.checkRanges("delete_range", "txn", context?.apiVersion ?? 0, [{ start: startKey, end: endKey }]);
     const range = { start: encodeBytes(startKey), end: encodeBytes(endKey) };
-    const { region } = openForWrite(scope, context, []);
+    const { region } = prepareWrite(scope, context, []);
     checkRegion(scope.cluster, scope.storeId, context, { isWrite: true });
     if (compareBytes(range.start, range.end) >= 0) {
       throw new RaftStoreError({ message: "invalid delete range command, start_key is not before end_key" });
@@ -96,5 +96,5 @@ export const TXN_RANGES: readonly StoreCommand[] = [
 /** TiKV deletes the encoded range from every column family, so on API V1 it deletes raw keys too. */
 function deleteFromAllCfs({ mvcc, raw }: Cluster, range: KeyRange): void {
   mvcc.cfs.deleteRange(range);
-  for (const family of Object.values(raw.families)) family.deleteRange(range);
+  for (const cf of Object.values(raw.cfs)) cf.deleteRange(range);
 }

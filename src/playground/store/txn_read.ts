@@ -18,7 +18,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { isEmptyRange, type KeyRange } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import type { ColumnFamilies } from "../mvcc/column_families.ts";
-import { mvccInfoOf, rawKey } from "../mvcc/lock_info.ts";
+import { collectMvccInfo, rawKey } from "../mvcc/lock_info.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import { readFlushed, readKey, type ScanItem, scanKeys, scanLocks } from "../mvcc/read.ts";
@@ -29,29 +29,29 @@ import type { StoreCommand, StoreScope } from "./command.ts";
 import {
   checkTxnKeys,
   checkTxnReadInRegion,
+  createReadView,
   needsExactTs,
-  openForRead,
-  openForWrite,
+  prepareRead,
+  prepareWrite,
   readCommand,
-  readViewOf,
   txnCommand,
 } from "./txn_access.ts";
 
 type PairInit = MessageInitShape<typeof KvPairSchema>;
 
-export const TXN_READS: readonly StoreCommand[] = [
+export const TXN_READ_COMMANDS: readonly StoreCommand[] = [
   readCommand(Tikv.method.kvGet, "Get", {
     tsOf: ({ version }) => version,
     run: (scope, { context, key, version, needCommitTs }) => {
       const startedAt = scope.cluster.environment.clock.now();
       const encoded = encodeBytes(key);
       checkTxnKeys(scope, "get", context, [encoded]);
-      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "get"));
+      const { region } = prepareRead(scope, context, maxTsUpdateFor(version, "get"));
       checkTxnReadInRegion(region, encoded);
       const { cfs } = scope.cluster.mvcc;
-      const result = readKey(cfs, encoded, readViewOf(context, version), needCommitTs);
+      const result = readKey(cfs, encoded, createReadView(context, version), needCommitTs);
       const versions = cfs.versions(encoded).length;
-      const execDetailsV2 = readDetailsOf(scope, { pairs: [[key, result?.value]], versions, startedAt });
+      const execDetailsV2 = readExecDetails(scope, { pairs: [[key, result?.value]], versions, startedAt });
       if (result === undefined) return create(GetResponseSchema, { notFound: true, execDetailsV2 });
       const commitTs = needCommitTs ? result.commitTs ?? 0n : 0n;
       return create(GetResponseSchema, { value: result.value, commitTs, execDetailsV2 });
@@ -64,9 +64,9 @@ export const TXN_READS: readonly StoreCommand[] = [
       const startedAt = scope.cluster.environment.clock.now();
       const encoded = keys.map((key) => ({ key, encoded: encodeBytes(key) }));
       checkTxnKeys(scope, "batch_get", context, encoded.map((entry) => entry.encoded));
-      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "batch_get"));
+      const { region } = prepareRead(scope, context, maxTsUpdateFor(version, "batch_get"));
       const { cfs } = scope.cluster.mvcc;
-      const view = readViewOf(context, version);
+      const view = createReadView(context, version);
       const pairs: PairInit[] = [];
       let versions = 0;
       for (const { key, encoded: encodedKey } of encoded) {
@@ -82,7 +82,7 @@ export const TXN_READS: readonly StoreCommand[] = [
         }
       }
       const read = pairs.map(({ key, value }) => [key ?? EMPTY, value] as const);
-      const execDetailsV2 = readDetailsOf(scope, {
+      const execDetailsV2 = readExecDetails(scope, {
         pairs: read,
         versions,
         startedAt,
@@ -99,7 +99,7 @@ export const TXN_READS: readonly StoreCommand[] = [
       const { rules, mvcc } = scope.cluster;
       const end = endKey.length === 0 ? undefined : endKey;
       rules.checkRanges("scan", "txn", context?.apiVersion ?? 0, [{ start: startKey, end }]);
-      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "scan"));
+      const { region } = prepareRead(scope, context, maxTsUpdateFor(version, "scan"));
       const encodedStart = encodeBytes(startKey);
       const encodedEnd = end === undefined ? undefined : encodeBytes(end);
       // A reverse scan starts at its upper bound.
@@ -110,9 +110,9 @@ export const TXN_READS: readonly StoreCommand[] = [
       const items = scanKeys(
         mvcc.cfs,
         { range, limit, isReverse, keysOnly: keyOnly, sampleStep },
-        readViewOf(context, version),
+        createReadView(context, version),
       );
-      return create(ScanResponseSchema, { pairs: items.map(pairOf) });
+      return create(ScanResponseSchema, { pairs: items.map(toKvPair) });
     },
   }),
 
@@ -121,7 +121,7 @@ export const TXN_READS: readonly StoreCommand[] = [
     run: (scope, { context, keys, version }) => {
       const encoded = sortedUnique(keys.map((key) => encodeBytes(key)));
       checkTxnKeys(scope, "buffer_batch_get", context, encoded);
-      const { region } = openForRead(scope, context, maxTsUpdateFor(version, "buffer_batch_get"));
+      const { region } = prepareRead(scope, context, maxTsUpdateFor(version, "buffer_batch_get"));
       const pairs = encoded.flatMap((key): PairInit[] => {
         try {
           checkTxnReadInRegion(region, key);
@@ -140,7 +140,7 @@ export const TXN_READS: readonly StoreCommand[] = [
     const read = { ts: maxVersion, source: "scan_lock", isExact: needsExactTs(context) };
     // ScanLock ignores `replica_read`, because only the leader has all locks.
     const leaderContext = context && { ...context, replicaRead: false };
-    const { region } = openForRead(scope, leaderContext, read);
+    const { region } = prepareRead(scope, leaderContext, read);
     const start = startKey.length === 0 ? region.start : encodeBytes(startKey);
     checkSeekInRegion(region, start);
     const range = clampToRegion(region, { start, end: endKey.length === 0 ? EMPTY : encodeBytes(endKey) });
@@ -150,16 +150,16 @@ export const TXN_READS: readonly StoreCommand[] = [
 
   txnCommand(Tikv.method.mvccGetByKey, undefined, (scope, { context, key }) => {
     const encoded = encodeBytes(key);
-    openForWrite(scope, context, [encoded]);
-    return create(MvccGetByKeyResponseSchema, { info: mvccInfoOf(scope.cluster.mvcc.cfs, encoded) });
+    prepareWrite(scope, context, [encoded]);
+    return create(MvccGetByKeyResponseSchema, { info: collectMvccInfo(scope.cluster.mvcc.cfs, encoded) });
   }),
 
   txnCommand(Tikv.method.mvccGetByStartTs, undefined, (scope, { context, startTs }) => {
-    const { region } = openForWrite(scope, context, []);
+    const { region } = prepareWrite(scope, context, []);
     const { cfs } = scope.cluster.mvcc;
-    const key = keyByStartTs(cfs, region, startTs);
+    const key = findKeyByStartTs(cfs, region, startTs);
     if (key === undefined) return create(MvccGetByStartTsResponseSchema, { info: {} });
-    return create(MvccGetByStartTsResponseSchema, { key: rawKey(key), info: mvccInfoOf(cfs, key) });
+    return create(MvccGetByStartTsResponseSchema, { key: rawKey(key), info: collectMvccInfo(cfs, key) });
   }),
 ];
 
@@ -187,7 +187,7 @@ export function scanRange(
   return { start: lower ?? region.start, end: upper ?? region.end };
 }
 
-function pairOf(item: ScanItem): PairInit {
+function toKvPair(item: ScanItem): PairInit {
   return item.kind === "pair" ? { key: item.key, value: item.value } : { error: extractKeyError(item.error) };
 }
 
@@ -198,7 +198,7 @@ function pairError(error: unknown): NonNullable<PairInit["error"]> {
 }
 
 /** Finds the first key with a write record of the transaction. Locks are not searched. */
-function keyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uint8Array | undefined {
+function findKeyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uint8Array | undefined {
   for (const key of cfs.versionedKeys(region)) {
     if (cfs.versions(key).some(({ write }) => write.startTs === startTs)) return key;
   }
@@ -206,7 +206,7 @@ function keyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uin
 }
 
 /** The execution details of a read. With a manual clock the durations are zero. */
-function readDetailsOf(
+function readExecDetails(
   { cluster }: StoreScope,
   { pairs, versions, startedAt, batchKeys }: {
     readonly batchKeys?: number;

@@ -42,24 +42,24 @@ import {
   checkTxnKeys,
   encodeKeys,
   needsExactTs,
-  openForWrite,
+  prepareWrite,
   txnCommand,
-  writeDetailsOf,
+  writeExecDetails,
 } from "./txn_access.ts";
 
-export const TXN_WRITES: readonly StoreCommand[] = [
+export const TXN_WRITE_COMMANDS: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvPrewrite, "Prewrite", (scope, request) => {
     const { context, startVersion, useAsyncCommit } = request;
     const { mvcc } = scope.cluster;
     const isPessimistic = request.forUpdateTs !== 0n;
-    const mutations = mutationsOf(request, isPessimistic);
+    const mutations = toMutations(request, isPessimistic);
     checkWriteKeys(scope, "prewrite", request, mutations);
-    const regionScope = openForWrite(scope, context, mutations.map(({ key }) => key));
+    const regionScope = prepareWrite(scope, context, mutations.map(({ key }) => key));
     const statusCache = mvcc.txnStatusCache(scope.storeId);
     const isAlreadyCommitted = isPessimistic && statusCache.commitTs(startVersion) !== undefined;
     const txn = mvcc.begin(scope.storeId, startVersion);
     const result = prewrite(txn, {
-      props: propertiesOf(request, (context?.isRetryRequest ?? false) || isAlreadyCommitted),
+      props: toPrewriteProperties(request, (context?.isRetryRequest ?? false) || isAlreadyCommitted),
       mutations,
       secondaries: useAsyncCommit ? request.secondaries.map(copyBytes) : undefined,
     });
@@ -69,15 +69,15 @@ export const TXN_WRITES: readonly StoreCommand[] = [
       errors: result.locks.map(extractKeyError),
       minCommitTs: result.minCommitTs,
       onePcCommitTs: result.onePcCommitTs,
-      execDetailsV2: writeDetailsOf(txn),
+      execDetailsV2: writeExecDetails(txn),
     });
   }),
 
   txnCommand(Tikv.method.kvFlush, "Flush", (scope, request) => {
     const { context, startTs, primaryKey, generation, lockTtl } = request;
-    const mutations = request.mutations.map((mutation) => mutationOf(mutation, "skip"));
+    const mutations = request.mutations.map((mutation) => toMutation(mutation, "skip"));
     checkWriteKeys(scope, "flush", request, mutations);
-    const regionScope = openForWrite(scope, context, mutations.map(({ key }) => key));
+    const regionScope = prepareWrite(scope, context, mutations.map(({ key }) => key));
     const txn = scope.cluster.mvcc.begin(scope.storeId, startTs);
     const locks = flush(
       txn,
@@ -90,7 +90,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
         lockTtlMs: lockTtl,
         minCommitTs: nextTs(startTs),
         isRetry: context?.isRetryRequest ?? false,
-        assertionLevel: levelOf(request.assertionLevel),
+        assertionLevel: toAssertionLevel(request.assertionLevel),
         txnSource: context?.txnSource ?? 0n,
       },
       mutations,
@@ -105,17 +105,17 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const { context, startVersion, commitVersion, commitRole } = request;
     const keys = encodeKeys(request.keys);
     assertKeys("commit", keys);
-    const regionScope = openForWrite(scope, context, keys);
+    const regionScope = prepareWrite(scope, context, keys);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
-    commitKeys(txn, keys, commitVersion, roleOf(commitRole));
+    commitKeys(txn, keys, commitVersion, toCommitRole(commitRole));
     applyWrites(regionScope, txn);
     scope.cluster.mvcc.txnStatusCache(scope.storeId).add(startVersion, commitVersion);
-    return create(CommitResponseSchema, { commitVersion, execDetailsV2: writeDetailsOf(txn) });
+    return create(CommitResponseSchema, { commitVersion, execDetailsV2: writeExecDetails(txn) });
   }),
 
   txnCommand(Tikv.method.kvCleanup, "Cleanup", (scope, { context, key, startVersion, currentTs }) => {
     const encoded = encodeBytes(key);
-    const regionScope = openForWrite(scope, context, [encoded]);
+    const regionScope = prepareWrite(scope, context, [encoded]);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion, { isExact: needsExactTs(context) });
     txn.raiseMaxTs(startVersion, "cleanup");
     try {
@@ -131,7 +131,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
   txnCommand(Tikv.method.kvBatchRollback, "BatchRollback", (scope, { context, keys, startVersion }) => {
     const encoded = encodeKeys(keys);
     assertKeys("rollback", encoded);
-    const regionScope = openForWrite(scope, context, encoded);
+    const regionScope = prepareWrite(scope, context, encoded);
     const txn = scope.cluster.mvcc.begin(scope.storeId, startVersion);
     rollbackKeys(txn, encoded);
     applyWrites(regionScope, txn);
@@ -144,7 +144,7 @@ export const TXN_WRITES: readonly StoreCommand[] = [
     const statusCache = mvcc.txnStatusCache(scope.storeId);
     const keys = encodeKeys(request.keys);
     if (keys.length > 0 && startVersion === 0n) throw new Panic("assertion failed: !start_ts.is_zero()");
-    const regionScope = openForWrite(scope, context, keys);
+    const regionScope = prepareWrite(scope, context, keys);
     const txn = mvcc.begin(scope.storeId, startVersion);
     if (keys.length > 0) {
       resolveKeys(txn, keys, commitVersion);
@@ -183,7 +183,7 @@ const ASSERTIONS: Readonly<Record<number, AssertionKind>> = {
   [Assertion.NotExist]: "not-exist",
 };
 
-function mutationOf({ op, key, value, assertion }: Mutation, action: PessimisticAction): PrewriteMutation {
+function toMutation({ op, key, value, assertion }: Mutation, action: PessimisticAction): PrewriteMutation {
   const kind = OPS[op];
   if (kind === undefined) throw new Panic("mismatch Op in prewrite mutations");
   return {
@@ -196,11 +196,11 @@ function mutationOf({ op, key, value, assertion }: Mutation, action: Pessimistic
   };
 }
 
-function mutationsOf(request: PrewriteRequest, isPessimistic: boolean): PrewriteMutation[] {
-  if (!isPessimistic) return request.mutations.map((mutation) => mutationOf(mutation, "skip"));
+function toMutations(request: PrewriteRequest, isPessimistic: boolean): PrewriteMutation[] {
+  if (!isPessimistic) return request.mutations.map((mutation) => toMutation(mutation, "skip"));
   // TiKV zips mutations with actions, and drops mutations without one.
   const mutations = request.mutations.slice(0, request.pessimisticActions.length).map((mutation, index) =>
-    mutationOf(mutation, ACTIONS[request.pessimisticActions[index] ?? 0] ?? "skip")
+    toMutation(mutation, ACTIONS[request.pessimisticActions[index] ?? 0] ?? "skip")
   );
   for (const { index, expectedForUpdateTs } of request.forUpdateTsConstraints) {
     const mutation = mutations[index];
@@ -214,7 +214,7 @@ function mutationsOf(request: PrewriteRequest, isPessimistic: boolean): Prewrite
   return mutations;
 }
 
-function propertiesOf(request: PrewriteRequest, isRetry: boolean): PrewriteProperties {
+function toPrewriteProperties(request: PrewriteRequest, isRetry: boolean): PrewriteProperties {
   const { maxCommitTs } = request;
   const mode: TransactionKind = request.forUpdateTs === 0n
     ? { kind: "optimistic", skipsConstraintCheck: request.skipConstraintCheck }
@@ -233,17 +233,17 @@ function propertiesOf(request: PrewriteRequest, isRetry: boolean): PrewritePrope
     lockTtlMs: request.lockTtl,
     minCommitTs: request.minCommitTs,
     isRetry,
-    assertionLevel: levelOf(request.assertionLevel),
+    assertionLevel: toAssertionLevel(request.assertionLevel),
     txnSource: request.context?.txnSource ?? 0n,
   };
 }
 
-function levelOf(level: AssertionLevel): PrewriteProperties["assertionLevel"] {
+function toAssertionLevel(level: AssertionLevel): PrewriteProperties["assertionLevel"] {
   if (level === AssertionLevel.Off) return "off";
   return level === AssertionLevel.Strict ? "strict" : "fast";
 }
 
-function roleOf(role: CommitRole): "primary" | "secondary" | undefined {
+function toCommitRole(role: CommitRole): "primary" | "secondary" | undefined {
   if (role === CommitRole.Primary) return "primary";
   return role === CommitRole.Secondary ? "secondary" : undefined;
 }

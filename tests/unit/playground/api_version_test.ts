@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ApiVersionName, CommandMode } from "../../../src/playground/state/api_version.ts";
-import { ApiRules, StorageError } from "../../../src/playground/state/api_version.ts";
+import { ApiVersionRules, StorageError } from "../../../src/playground/state/api_version.ts";
 import { bytes } from "../../helpers/gen_client.ts";
 
 const V1 = 0;
@@ -43,7 +43,7 @@ test("[RAW-022] a store accepts the same combinations of API version and key mod
     ["v2", 3, "raw", "rk", false],
   ];
   for (const [storage, request, mode, key, isAccepted] of rows) {
-    const rules = new ApiRules(storage);
+    const rules = new ApiVersionRules(storage);
     const result = errorOf(() => rules.checkKeys("raw_get", mode, request, [bytes(key)]));
     assert.equal(
       result === undefined,
@@ -55,16 +55,16 @@ test("[RAW-022] a store accepts the same combinations of API version and key mod
 
 test("[RAW-022] API version error messages match TiKV's", () => {
   assert.equal(
-    errorOf(() => new ApiRules("v1").checkKeys("raw_get", "raw", V2, [bytes("k")])),
+    errorOf(() => new ApiVersionRules("v1").checkKeys("raw_get", "raw", V2, [bytes("k")])),
     "Api version in request does not match with TiKV storage, cmd: raw_get, storage: V1, request: V2",
   );
   assert.equal(
-    errorOf(() => new ApiRules("v2").checkKeys("raw_put", "raw", V2, [bytes("k")])),
+    errorOf(() => new ApiVersionRules("v2").checkKeys("raw_put", "raw", V2, [bytes("k")])),
     "Key mode mismatched with the request mode, cmd: raw_put, storage: V2, key: 6B",
   );
   const range = { start: bytes("ra"), end: undefined };
   assert.equal(
-    errorOf(() => new ApiRules("v2").checkRanges("raw_scan", "raw", V2, [range])),
+    errorOf(() => new ApiVersionRules("v2").checkRanges("raw_scan", "raw", V2, [range])),
     `Key mode mismatched with the request mode, cmd: raw_scan, storage: V2, range: (Some("7261"), None)`,
   );
 });
@@ -83,19 +83,19 @@ test("[KS-003] an API V2 range must stay within one key mode or end at that mode
   ];
   for (const [start, end, isAccepted] of rows) {
     const range = { start: bytes(start), end: end === undefined ? undefined : bytes(end) };
-    const result = errorOf(() => new ApiRules("v2").checkRanges("raw_scan", "raw", V2, [range]));
+    const result = errorOf(() => new ApiVersionRules("v2").checkRanges("raw_scan", "raw", V2, [range]));
     assert.equal(result === undefined, isAccepted, JSON.stringify([start, end]));
   }
 });
 
 test("[RAW-018] column family names are accepted in API V1 and rejected in V2", () => {
   for (const name of ["default", "lock", "write"] as const) {
-    assert.equal(new ApiRules("v1").columnFamily(name), name);
+    assert.equal(new ApiVersionRules("v1").columnFamily(name), name);
   }
-  assert.equal(new ApiRules("v2").columnFamily(""), "default");
-  assert.equal(errorOf(() => new ApiRules("v1").columnFamily("other")), "invalid cf name: other");
+  assert.equal(new ApiVersionRules("v2").columnFamily(""), "default");
+  assert.equal(errorOf(() => new ApiVersionRules("v1").columnFamily("other")), "invalid cf name: other");
   assert.equal(
-    errorOf(() => new ApiRules("v2").columnFamily("default")),
+    errorOf(() => new ApiVersionRules("v2").columnFamily("default")),
     "cf is deprecated in API V2, cf name: default",
   );
 });

@@ -57,19 +57,19 @@ export const CLUSTER_ROUTES: ApiRoutes = {
     );
     return { count: stores.length, stores: stores.map((store) => storeJson(cluster, store)) };
   },
-  "GET /pd/api/v1/store/{id}": ({ vars }, cluster) => storeJson(cluster, storeOf(cluster, vars["id"])),
+  "GET /pd/api/v1/store/{id}": ({ vars }, cluster) => storeJson(cluster, requireStore(cluster, vars["id"])),
   "DELETE /pd/api/v1/store/{id}": ({ vars }, cluster) => {
-    storeOf(cluster, vars["id"]).nodeState = "removing";
+    requireStore(cluster, vars["id"]).nodeState = "removing";
     return "The store is set as Offline.";
   },
   "POST /pd/api/v1/store/{id}/label": ({ vars, json, has }, cluster) => {
-    const store = storeOf(cluster, vars["id"]);
+    const store = requireStore(cluster, vars["id"]);
     const labels = Object.entries(json() as Record<string, string>);
     store.labels = new Map(has("force") ? labels : [...store.labels, ...labels]);
     return "The store's label is updated.";
   },
   "DELETE /pd/api/v1/store/{id}/label": ({ vars, json }, cluster) => {
-    const store = storeOf(cluster, vars["id"]);
+    const store = requireStore(cluster, vars["id"]);
     const key = String(json());
     if (!store.labels.has(key)) throw new PdApiError(500, `the label key ${key} does not exist`);
     store.labels = new Map([...store.labels].filter(([name]) => name !== key));
@@ -95,7 +95,7 @@ export const CLUSTER_ROUTES: ApiRoutes = {
     };
   },
   "GET /pd/api/v1/gc/safepoint": (_, { gc }) => {
-    const { txnSafePoint, gcSafePoint, barriers } = gc.of(NULL_KEYSPACE);
+    const { txnSafePoint, gcSafePoint, barriers } = gc.getOrCreate(NULL_KEYSPACE);
     const barrierSafePoints = [...barriers.values()].map(({ id, ts, expiresAt = MAX_I64 }) => ({
       service_id: id,
       expired_at: expiresAt,
@@ -119,7 +119,7 @@ export const CLUSTER_ROUTES: ApiRoutes = {
     if (version === "8.5" && service === GC_WORKER_ID) {
       throw new PdApiError(500, "cannot remove service safe point of gc_worker");
     }
-    gc.of(NULL_KEYSPACE).barriers.delete(service);
+    gc.getOrCreate(NULL_KEYSPACE).barriers.delete(service);
     return "Delete service GC safepoint successfully.";
   },
 
@@ -137,8 +137,8 @@ export const CLUSTER_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/config/cluster-version": (_, { storeVersion }) => storeVersion,
 
   "POST /pd/api/v2/keyspaces": ({ json }, cluster) => {
-    const { name, config } = keyspaceRequest(json());
-    if (!KEYSPACE_NAME.test(name) || (cluster.version !== "8.5" && name.length > MAX_KEYSPACE_NAME)) {
+    const { name, config } = parseKeyspaceRequest(json());
+    if (!KEYSPACE_NAME.test(name) || (cluster.version !== "8.5" && name.length > MAX_KEYSPACE_NAME_LENGTH)) {
       const rule = "should contain only alphanumerical and underline";
       throw new PdApiError(500, `illegal keyspace name ${name}, ${rule}`);
     }
@@ -173,7 +173,7 @@ function leaderJson(cluster: Cluster): unknown {
   return cluster.leader === undefined ? undefined : memberJson(cluster, cluster.leader);
 }
 
-function storeOf(cluster: Cluster, id: unknown): StoreState {
+function requireStore(cluster: Cluster, id: unknown): StoreState {
   const store = cluster.stores.get(parseUint(id));
   if (store === undefined) throw new PdApiError(404, `[PD:core:ErrStoreNotFound]store ${id} not found`);
   return store;
@@ -236,10 +236,10 @@ function updateConfig(
 
 /** `namePattern` in PD's `pkg/keyspace/util.go`. */
 const KEYSPACE_NAME = /^[-A-Za-z0-9_]+$/;
-const MAX_KEYSPACE_NAME = 20;
+const MAX_KEYSPACE_NAME_LENGTH = 20;
 
 /** Parses the body of a create-keyspace request, and rejects fields of the wrong type. */
-function keyspaceRequest(
+function parseKeyspaceRequest(
   body: unknown,
 ): { readonly name: string; readonly config: Readonly<Record<string, string>> } {
   const reject = (): never => {

@@ -61,10 +61,12 @@ export const REGION_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/stats/region": ({ key, has }, cluster) => {
     const regions = regionsIn(cluster.pdRegions, { start: key("start_key"), end: key("end_key") }, 0);
     // With `count`, PD returns only the number of regions.
-    return has("count") ? { ...statsOf(cluster, []), count: regions.length } : statsOf(cluster, regions);
+    return has("count")
+      ? { ...computeStats(cluster, []), count: regions.length }
+      : computeStats(cluster, regions);
   },
-  "GET /pd/api/v1/hotspot/regions/read": (_, cluster) => hotJson(cluster, "read"),
-  "GET /pd/api/v1/hotspot/regions/write": (_, cluster) => hotJson(cluster, "write"),
+  "GET /pd/api/v1/hotspot/regions/read": (_, cluster) => hotRegionsJson(cluster, "read"),
+  "GET /pd/api/v1/hotspot/regions/write": (_, cluster) => hotRegionsJson(cluster, "write"),
 };
 
 /** Finds a region by the ID in a request, or throws a 404. */
@@ -144,7 +146,7 @@ function sizeOf(cluster: Cluster, region: Region): { mib: number; keys: number }
   return { mib: Math.max(EMPTY_REGION_MIB, Math.ceil(bytes / 2 ** 20)), keys };
 }
 
-function statsOf(cluster: Cluster, regions: readonly Region[]): object {
+function computeStats(cluster: Cluster, regions: readonly Region[]): object {
   const sizes = regions.map((region) => sizeOf(cluster, region));
   const sum = (numbers: readonly number[]): number => numbers.reduce((total, value) => total + value, 0);
   const perStore = (
@@ -172,7 +174,7 @@ function statsOf(cluster: Cluster, regions: readonly Region[]): object {
 }
 
 /** The hot regions by store. Writes count for every peer, reads only for the leader. */
-function hotJson(cluster: Cluster, kind: FlowKind): unknown {
+function hotRegionsJson(cluster: Cluster, kind: FlowKind): unknown {
   const hotRegions = cluster.pdRegions
     .map((region) => ({ region, flow: cluster.flows.of(region.id)[kind] }))
     .filter(({ flow }) => flow.queries > 0)

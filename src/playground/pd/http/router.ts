@@ -10,7 +10,7 @@ import { GRPC } from "../../../rpc/grpc_status.ts";
 import { HTTP_STATUS, type ServerCall, type Service } from "../../../rpc/server.ts";
 import { CONNECTION_LOST, deliver, type ResponseSink } from "../../service/deliver.ts";
 import type { Cluster } from "../../state/cluster.ts";
-import type { PdScope } from "../call.ts";
+import type { PdHandlerContext } from "../call.ts";
 
 export interface ApiRequest {
   /** The path parameters. */
@@ -51,7 +51,7 @@ export class PlainText {
 }
 
 /** Serves plain HTTP requests, and passes gRPC calls to `next`. */
-export function withHttpApi(scope: PdScope, handlers: ApiRoutes, next: Service): Service {
+export function withHttpApi(scope: PdHandlerContext, handlers: ApiRoutes, next: Service): Service {
   const routes = Object.keys(handlers).map(parseRoute);
   return (call) => {
     if (call.path.startsWith("/") || call.path === "") return next(call);
@@ -64,14 +64,17 @@ export function withHttpApi(scope: PdScope, handlers: ApiRoutes, next: Service):
         const match = matchRoute(routes, call.path);
         const handler = match === undefined ? undefined : handlers[match.name];
         if (match === undefined || handler === undefined) return respond(call, 404, "404 page not found\n");
-        serve(scope, call, { name: match.name, run: () => handler(requestOf(match, body), scope.cluster) });
+        serve(scope, call, {
+          name: match.name,
+          run: () => handler(toApiRequest(match, body), scope.cluster),
+        });
       },
     };
   };
 }
 
 function serve(
-  scope: PdScope,
+  scope: PdHandlerContext,
   call: ServerCall,
   { name, run }: { readonly name: string; readonly run: () => unknown },
 ): void {
@@ -122,7 +125,7 @@ function serve(
  */
 async function waitForLeader(cluster: Cluster): Promise<boolean> {
   for (let waitedMs = 0; cluster.leader === undefined && waitedMs < ELECTION_WAIT_MS; waitedMs += POLL_MS) {
-    await new Promise<void>((resolve) => cluster.after(POLL_MS, resolve));
+    await new Promise<void>((resolve) => cluster.schedule(POLL_MS, resolve));
   }
   return cluster.leader !== undefined;
 }
@@ -200,7 +203,7 @@ function matchRoute(routes: readonly Route[], path: string): RouteMatch | undefi
 
 const ESCAPED_PATH_ROUTES = /region-label\/rule|region\/key/;
 
-function requestOf({ vars, rawVars, query }: RouteMatch, body: Uint8Array): ApiRequest {
+function toApiRequest({ vars, rawVars, query }: RouteMatch, body: Uint8Array): ApiRequest {
   const text = (name: string): string => decodeText(query.get(name) ?? "");
   return {
     vars,
