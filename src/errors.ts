@@ -11,7 +11,7 @@ import type { CallOptions, Timestamp } from "./types.ts";
  */
 export type RetryAdvice = "never" | "call" | "transaction";
 
-/** The closed set of reasons for which a {@linkcode TikvError} is thrown. */
+/** The category of a {@linkcode TikvError}. */
 export type ErrorKind =
   | "closed"
   | "misuse"

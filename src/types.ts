@@ -20,7 +20,7 @@ function toBigInt(name: string, value: number | bigint): bigint {
   throw new RangeError(`Cannot use ${value} as "${name}": expected a finite number or a bigint`);
 }
 
-/** The wall-clock part of a timestamp, in milliseconds since 1970. */
+/** The physical part of a timestamp, in milliseconds since the Unix epoch. */
 export function physicalMsOf(timestamp: Timestamp): number {
   return Number(timestamp >> 18n);
 }

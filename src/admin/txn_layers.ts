@@ -103,7 +103,7 @@ export function createTxnLayers(
     meta: pd.meta,
     regions: routing.regions,
     clock,
-    staleTime: new StaleTsProvider({ clock, safeTs, background, environment, observe }),
+    staleTs: new StaleTsProvider({ clock, safeTs, background, environment, observe }),
     locks: locksOf(routing),
     locksOf,
     safePoint,

@@ -5,7 +5,7 @@ export function nonPretenuredArray<T>(): T[] {
   return EMPTY_TEMPLATE.slice();
 }
 
-/** Begin an object literal with `...YOUNG` to make it a spread copy, which V8 never pretenures. */
+/** Begin an object literal with `...NO_PRETENURE` to make it a spread copy, which V8 never pretenures. */
 export const NO_PRETENURE: Record<never, never> = {};
 
 const EMPTY_TEMPLATE: never[] = [];

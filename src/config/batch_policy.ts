@@ -36,7 +36,7 @@ export interface CustomBatchPolicy {
    * If set, a batch stops waiting once it reaches the moving average of recent batch sizes. The average is
    * rounded up if its fractional part is at least this value (client-go's `q`).
    *
-   * @default {undefined} a wait ends at `batchWaitSize`
+   * @default {undefined} a batch waits until it reaches `batchWaitSize`
    */
   readonly roundSizeUpAt?: number | undefined;
 }

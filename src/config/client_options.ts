@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Client options. To add one, add a documented field to `ClientOptions` and to the `CLIENT` schema below; it
+// Client options. To add one, add a documented field to `ClientOptions` and to `CLIENT_SCHEMA` below; it
 // is then available to every layer in `Settings`.
 
 import type { Transport as ConnectTransport } from "@connectrpc/connect";
@@ -143,7 +143,7 @@ export interface ResourceControlOptions {
   /**
    * Overrides the weights of RU v2. PD records these units but does not throttle by them.
    *
-   * @default those of client-go (`ru-v2`)
+   * @default client-go's weights (`ru-v2`)
    */
   readonly version2?: Partial<Version2Weights> | undefined;
 }
@@ -169,7 +169,7 @@ export interface ClientOptions {
    * key ranges disjoint. The mode also determines how `client.pd` encodes keys. It uses the raw encoding
    * under `"mixed"`, and for lookups while the mode is still unknown.
    *
-   * @default the first one used; both in API version 2
+   * @default the mode of the first API used; API V2 allows both
    */
   readonly dataMode?: "raw" | "txn" | "mixed" | undefined;
   /** @deprecated Use `dataMode`. */
@@ -559,7 +559,7 @@ export interface ClientOptions {
   /**
    * Shows the first 32 bytes of keys in messages, as hex. Otherwise keys are redacted to their length.
    *
-   * @default {false} keys are the caller's data
+   * @default {false} keys may contain sensitive data
    */
   readonly revealKeys?: boolean | undefined;
   /** Rejects a cluster with a different ID. */
@@ -569,7 +569,7 @@ export interface ClientOptions {
    * (`host:port`). Not used for plain HTTP requests such as `pd.http()`.
    */
   readonly controlTransport?: ConnectTransport | ((address: string) => ConnectTransport) | undefined;
-  /** Clock and RNG, for tests and embedded clusters. @default the system's */
+  /** Clock and RNG, for tests and embedded clusters. @default the system clock and RNG */
   readonly environment?: Environment | undefined;
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Pagination cursors: a scan position as a URL-safe string.
 
+import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { crc64 } from "../bytes/crc64.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
@@ -38,11 +39,11 @@ export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
   const bytes = decodeBase64Url(cursor);
   const end = bytes.length - CHECKSUM_BYTES;
   const body = bytes.subarray(0, Math.max(0, end));
-  const isValid = body.length > FINGERPRINT_BYTES && isEqual(computeChecksum(body), bytes.subarray(end));
+  const isValid = body.length > FINGERPRINT_BYTES && equalBytes(computeChecksum(body), bytes.subarray(end));
   if (!isValid || body[0] !== VERSION[0]) {
     throw new RangeError('Cannot use "cursor": it is damaged, expected the string returned with a page');
   }
-  if (!isEqual(computeFingerprint(scope), body.subarray(1, 1 + FINGERPRINT_BYTES))) {
+  if (!equalBytes(computeFingerprint(scope), body.subarray(1, 1 + FINGERPRINT_BYTES))) {
     throw new RangeError(
       'Cannot use "cursor": it belongs to a scan with another range or direction',
     );
@@ -73,10 +74,6 @@ function decodeBase64Url(cursor: string): Uint8Array {
   } catch {
     return new Uint8Array(0);
   }
-}
-
-function isEqual(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, index) => byte === b[index]);
 }
 
 const VERSION = Uint8Array.of(1);

@@ -75,7 +75,7 @@ export interface ItemsRequest<T, I, O> {
   readonly keyOf: (item: T) => Uint8Array;
   /** Maximum size of one request, in the unit of `sizeOf`. A larger item is sent alone. */
   readonly maxSize: number;
-  /** @default {1} for each item */
+  /** Returns the size of an item; by default, each item counts as 1. */
   readonly sizeOf?: ((item: T) => number) | undefined;
   /** Filters the items; called in reverse order if `isReverse`. */
   readonly filter?: ((item: T) => boolean) | undefined;
@@ -93,7 +93,7 @@ export async function sendItems<T, I, O>(
   work: ItemsRequest<T, I, O>,
   operation: Operation,
 ): Promise<void> {
-  const { keyOf, maxSize, sizeOf = unitSize, request, onResponse } = work;
+  const { keyOf, maxSize, sizeOf = () => 1, request, onResponse } = work;
   const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, maxSize);
   await runShards(new LazyBatcher({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
     let response: O | typeof STALE;
@@ -107,10 +107,6 @@ export async function sendItems<T, I, O>(
     onResponse(response, items);
     return undefined;
   }, { operation, concurrency });
-}
-
-function unitSize(): number {
-  return 1;
 }
 
 /** A range request, to be split by region. */

@@ -74,7 +74,7 @@ export interface PlanStore {
 export interface PlanStoreRequest<I, O> {
   readonly command: Descriptor<I, O>;
   readonly body: I;
-  /** @default {longAttemptTimeoutMs} the client's setting */
+  /** @default the client's `longAttemptTimeoutMs` */
   readonly attemptTimeoutMs?: number | undefined;
 }
 
@@ -296,11 +296,6 @@ export function collect<O>(): Merge<O[], O> {
       return responses;
     },
   };
-}
-
-/** Sums one field of each response. */
-export function sum<O>(pick: (response: O) => bigint): Merge<bigint, O> {
-  return { initial: () => 0n, step: (total, response) => total + pick(response) };
 }
 
 /** The name of a request in {@linkcode Rpc}: the RPC name with a lowercase first letter. */

@@ -77,7 +77,7 @@ export interface RangeRunOptions extends CallOptions {
   /**
    * Maximum concurrent tasks.
    *
-   * @default {regionConcurrency} the client's setting
+   * @default the client's `regionConcurrency`
    */
   readonly concurrency?: number | undefined;
   /**

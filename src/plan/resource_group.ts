@@ -25,7 +25,6 @@ import { findAttemptRecord } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
 import type { RequestSender } from "./dispatch.ts";
 
-/** Sets the default resource group of requests. */
 export function withDefaultResourceGroup(sender: RequestSender, resourceGroup: string): RequestSender {
   return {
     request: (command, body, options) =>

@@ -37,7 +37,7 @@ export interface ScanContext {
   readonly pageBytes: number;
   /** Cancels the scan, including the request in flight. */
   readonly signal: AbortSignal | undefined;
-  /** Returns the call for the next page, which must honor the signal. */
+  /** Creates the operation scope for fetching the next page; `signal` cancels it. */
   readonly nextCall: (signal: AbortSignal | undefined) => PageCall;
   /** @default {"ahead"} */
   readonly timing?: PageTiming | undefined;

@@ -84,11 +84,11 @@ export function checkScanOptions(
 
 /** An encoded scan with its validated options. Every layer receives the whole object. */
 export interface ScanRequest extends CheckedScan {
-  /** For errors and spans, such as `"raw.scan"`. */
+  /** The operation name in errors and spans, such as `"raw.scan"`. */
   readonly name: string;
   /** The range, with `after` and `cursor` already applied. */
   readonly range: KeyRange;
-  /** Values are not needed, and may come back empty. */
+  /** Whether this is a key-only scan; values may be empty. */
   readonly isKeysOnly: boolean;
 }
 

@@ -58,7 +58,7 @@ function overheadBytes(keyBytes: number, format: EntryFormat): number {
       // The key has a keyspace prefix and a timestamp, and the value a byte of flags.
       return RAW_FRAMING_BYTES + encodedBytes(keyBytes + 4) + 8 + 1;
     case "txn":
-      // The key is stored with the value and again with the commit record.
+      // The key is written to both the default CF and the write CF.
       return TXN_FRAMING_BYTES + 2 * encodedBytes(keyBytes);
   }
 }

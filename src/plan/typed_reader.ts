@@ -55,7 +55,7 @@ export interface ByteSource {
   readonly names: ReadNames;
   readonly clock: Clock;
   /**
-   * The schema of the source's scan options; defaults to `SCAN_OPTIONS`. The parsed options are passed in the
+   * The scan options schema; defaults to `SCAN_OPTIONS_SCHEMA`. Parsed options are passed in the
    * `ScanRequest`.
    */
   readonly scanOptions?: Pick<typeof SCAN_OPTIONS_SCHEMA, "read">;
@@ -204,7 +204,6 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 }
 
-/** Returns the whole key prefix of a view. */
 export function prefixOfView(view: object): Uint8Array {
   return (view as { readonly [PREFIX]?: Uint8Array })[PREFIX] ?? EMPTY;
 }

@@ -203,7 +203,7 @@ const IDEMPOTENT_SWAP = { ...COMMANDS.RawCompareAndSwap, isIdempotent: true };
 const RETRIES_WITHOUT_BACKOFF = 3;
 const MAX_BACKOFF_MS = 64;
 
-// Templates for request bodies. Spreading them avoids V8 pretenuring, and is faster than `{ ...YOUNG }`
+// Request body templates. Spreading them avoids V8 pretenuring, and is faster than `{ ...NO_PRETENURE }`
 // because the object shape is already complete.
 const EMPTY_GET = { key: EMPTY, cf: undefined };
 const EMPTY_PUT = { key: EMPTY, value: EMPTY, cf: undefined, ttl: 0n, forCas: false };

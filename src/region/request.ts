@@ -226,9 +226,9 @@ function raceDeadline<O>(
       reject(reason);
     };
     const stop = deadline.onExpired(action, abandon);
-    response.then((reply) => {
+    response.then((result) => {
       stop();
-      resolve(reply);
+      resolve(result);
     }, (error) => {
       stop();
       abandon(error);
@@ -372,14 +372,14 @@ async function annotate<I, O>(
     readonly span: ActiveSpan;
   },
 ): Promise<O> {
-  const reply = await response;
-  if (!span.isSampled) return reply;
-  const regionError = regionErrorOf(reply, request.command);
+  const result = await response;
+  if (!span.isSampled) return result;
+  const regionError = regionErrorOf(result, request.command);
   if (regionError !== undefined) {
     span.setAttributes({ "tikv.region_error": errorFieldName(regionError, "unknown") });
   }
-  const details = execDetailsOf(findAttemptRecord(reply as MeasuredResponse, request.records));
+  const details = execDetailsOf(findAttemptRecord(result as MeasuredResponse, request.records));
   const time = details && toStoreSpan(details, options.settings.environment.clock.now());
   if (time !== undefined) span.add(time);
-  return reply;
+  return result;
 }

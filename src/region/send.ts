@@ -48,14 +48,14 @@ export class RegionSender {
     if (response === undefined) {
       return await new RegionCall(this.#options, { region, request, operation }).run();
     }
-    let reply: O;
+    let result: O;
     try {
-      reply = await response;
+      result = await response;
     } catch (error) {
       return await this.retry({ region, request, operation }, { error });
     }
     const args = { region, request, operation };
-    return this.accept(args, reply) ?? await this.retry(args, { response: reply });
+    return this.accept(args, result) ?? await this.retry(args, { response: result });
   }
 
   /**

@@ -32,7 +32,6 @@ export const CONTEXT_FIELDS: schema.Fields<ContextOptions, CheckedContext> = {
   requestSource: schema.text,
 };
 
-/** Picks the context options from other options or fields. */
 export function pickContextOptions(
   { priority, resourceGroup, resourceGroupTag, requestSource }: Pick<ContextFields, keyof ContextOptions>,
 ): ContextFields {

@@ -99,7 +99,6 @@ export class Heartbeat {
   }
 }
 
-/** The heartbeat loop for one primary key. */
 class HeartbeatLoop {
   readonly primary: Uint8Array;
   readonly #ttlMs: number;

@@ -37,7 +37,7 @@ export interface TxnContext {
   readonly resolveOutcome: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
   /**
    * Makes the outcome of an undetermined commit final, without waiting for the lock TTL: the transaction is
-   * rolled back unless it has reached its commit point. Calls `LockResolver.outcomeOf()` with `isAbandoned`.
+   * rolled back unless it has reached its commit point. Calls `LockResolver.getOutcome()` with `isAbandoned`.
    */
   readonly forceOutcome: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
 }
@@ -57,7 +57,7 @@ export interface WriteLockResolver {
 }
 
 /** Time since a transaction began, in milliseconds. */
-export function elapsedMsOf({ session, beganAt }: Pick<TxnContext, "session" | "beganAt">): number {
+export function elapsedMsOf({ session, beganAt }: TxnContext): number {
   return Math.max(0, Math.ceil(session.settings.environment.clock.now() - beganAt));
 }
 

@@ -34,7 +34,7 @@ export type { TransactionOptions };
 
 export interface TransactionsDependencies extends SnapshotDependencies {
   readonly session: TxnSession;
-  /** Undefined with `connectTxn()`. */
+  /** Undefined for `connectTxn()` clients, which do not support pipelined transactions. */
   readonly pipelining?: PipelineFactory | undefined;
 }
 

@@ -215,12 +215,12 @@ export class Operation {
   }
 
   #undeterminedError(detail: string, cause: unknown, context: ErrorContext): UndeterminedError {
-    const uncertainty = new UndeterminedError(`Outcome of "${this.name}" is undetermined: ${detail}`, {
+    const error = new UndeterminedError(`Outcome of "${this.name}" is undetermined: ${detail}`, {
       cause,
       context: { ...context, ...this.#context() },
     });
-    markForCallerFrames(uncertainty);
-    return uncertainty;
+    markForCallerFrames(error);
+    return error;
   }
 
   #context(): ErrorContext {

@@ -12,7 +12,6 @@ export interface ActiveSpan {
   readonly isSampled: boolean;
   /** The trace ID as 32 hexadecimal digits, if the tracer exposes it. */
   readonly traceId: string | undefined;
-  /** Sets attributes. */
   setAttributes(attributes: SpanAttributes): void;
   /** Adds a span event at the current time. */
   addEvent(name: string): void;

@@ -4,7 +4,7 @@
 import { runDetached } from "../context.ts";
 import { IS_WORKERD, loadBuiltin } from "../runtime.ts";
 
-/** A timer that has not fired yet. */
+/** A handle to a pending timer. */
 export interface Timer {
   /** Cancels the timer. Does nothing if it has fired or was canceled. */
   cancel(): void;

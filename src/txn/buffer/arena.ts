@@ -51,7 +51,6 @@ export class ByteArena {
     return length - other.length;
   }
 
-  /** Returns whether the bytes at `address` start with `other`. */
   startsWith(address: number, other: Uint8Array): boolean {
     const block = this.#blockAt(address);
     const start = address & OFFSET_MASK;

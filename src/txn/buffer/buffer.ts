@@ -12,9 +12,9 @@ import { assertFits, type BufferLimits, toBufferLimits } from "./buffer_limits.t
 import { type EntryStates, NO_VALUE } from "./arena.ts";
 import {
   type BufferEntry,
+  type BufferIterOptions,
   BufferStore,
   type BufferView,
-  type BufferWalkOptions,
   copyWrite,
   type PendingWrite,
   pendingWriteOf,
@@ -22,7 +22,7 @@ import {
 import { applyFlagChanges, type FlagChange, flagsAfterUndo, KEY_FLAG, type KeyFlags } from "./key_flags.ts";
 import { type BufferCheckpoint, UndoLog, VERSIONSTAMP_BYTES, type VersionstampedWrite } from "./undo_log.ts";
 
-export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from "./buffer_store.ts";
+export type { BufferEntry, BufferIterOptions, BufferView, PendingWrite } from "./buffer_store.ts";
 
 export interface WriteBufferOptions extends BufferLimits {
   /** A hint appended to the error when the buffer is full. */
@@ -210,7 +210,7 @@ export class WriteBuffer implements BufferView {
    */
   *entries(
     range: KeyRange = ALL_KEYS,
-    options: BufferWalkOptions = {},
+    options: BufferIterOptions = {},
   ): Generator<BufferEntry, void, undefined> {
     const store = this.#store;
     const { states } = store;
@@ -420,7 +420,7 @@ export class BufferSnapshot implements BufferView {
 
   *entries(
     range: KeyRange = ALL_KEYS,
-    options: BufferWalkOptions = {},
+    options: BufferIterOptions = {},
   ): Generator<BufferEntry, void, undefined> {
     const includesLockOnly = options.lockOnly === true;
     this.#assertOpen();

@@ -168,7 +168,7 @@ export interface BufferEntry {
   readonly write: PendingWrite;
 }
 
-export interface BufferWalkOptions {
+export interface BufferIterOptions {
   readonly reverse?: boolean | undefined;
   /** Includes keys that have only flags. */
   readonly lockOnly?: boolean | undefined;
@@ -177,7 +177,7 @@ export interface BufferWalkOptions {
 /** Read access to a write buffer or to a snapshot of it. */
 export interface BufferView {
   get(key: Uint8Array): PendingWrite | undefined;
-  entries(range?: KeyRange, options?: BufferWalkOptions): Iterable<BufferEntry>;
+  entries(range?: KeyRange, options?: BufferIterOptions): Iterable<BufferEntry>;
 }
 
 export function pendingWriteOf(store: BufferStore, states: EntryStates, id: number): PendingWrite {

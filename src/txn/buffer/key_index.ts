@@ -151,7 +151,6 @@ class KeyHashTable {
     }
   }
 
-  /** Whether a key extends the sorted run. */
   #extendsRun(key: Uint8Array): boolean {
     const { count } = this.#keys;
     if (count === 0) return true;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The limits of a commit: the sizes of its requests, and the lower bound of its timestamp.
+// Commit size limits and min_commit_ts tracking.
 
 import type { Settings } from "../../config/settings.ts";
 
@@ -50,7 +50,7 @@ export function lockSizer(
   const scale = batchBytes / maxRequestBytes;
   return ({ key, value }) => {
     const bytes = key.length + (value?.length ?? 0);
-    // The key is stored with the lock and again with a long value.
+    // The key is written to the lock CF, and also to the default CF unless the value is a short value.
     return Math.max(bytes, (bytes + key.length + primary.length + LOCK_OVERHEAD_BYTES) * scale);
   };
 }

@@ -23,7 +23,7 @@ export interface ResolveLocksOptions extends CallOptions {
   /**
    * Resolves for a read at this timestamp, which may proceed before the locks are removed.
    *
-   * @default {undefined} resolves for a write
+   * @default {undefined} locks are resolved as for a write
    */
   readonly readTs?: Timestamp | undefined;
   /**

@@ -33,7 +33,7 @@ export function countLocks(locks: readonly LockInfo[]): number {
 
 /** Locks whose status is determined by a single CheckTxnStatus request. */
 export interface LockGroup {
-  /** The representative: all locks have the same startTs, kind and primary. */
+  /** The lock whose status is checked; all in the group have the same startTs, type and primary. */
   readonly first: LockInfo;
   readonly locks: readonly LockInfo[];
 }

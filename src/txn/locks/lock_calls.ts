@@ -30,14 +30,14 @@ export interface TxnStatusQuery {
   /** TiKV rolls back a primary lock whose TTL has expired at this timestamp. */
   readonly currentTs: bigint;
   /** Write a rollback record if the primary has neither a lock nor a write record. */
-  readonly rollsBackIfMissing: boolean;
+  readonly rollbackIfNotExist: boolean;
   /** Treat an async commit lock as a 2PC lock. */
-  readonly forcesSyncCommit: boolean;
+  readonly forceSyncCommit: boolean;
   readonly isPessimistic: boolean;
   readonly isTxnFile: boolean;
 }
 
-/** A transaction's outcome, as ResolveLock takes it. */
+/** A transaction's outcome, as sent in a ResolveLock request. */
 export interface ResolvedTxn {
   readonly startTs: bigint;
   /** 0 means rolled back. */
@@ -79,17 +79,17 @@ export class LockRpcs {
       lockTs: query.startTs,
       callerStartTs: query.callerTs,
       currentTs: query.currentTs,
-      rollbackIfNotExist: query.rollsBackIfMissing,
-      forceSyncCommit: query.forcesSyncCommit,
+      rollbackIfNotExist: query.rollbackIfNotExist,
+      forceSyncCommit: query.forceSyncCommit,
       resolvingPessimisticLock: query.isPessimistic,
       // Otherwise a stale primary could be rolled back and mistaken for the whole transaction's status.
       verifyIsPrimary: true,
       isTxnFile: query.isTxnFile,
     }, { context });
-    const reply = await sendToKey(this.routing, query.primary, { request, operation });
-    const response = decodeTxnStatus(reply);
-    if (response !== undefined) return response;
-    throw this.#toError("KvCheckTxnStatus", reply.error);
+    const response = await sendToKey(this.routing, query.primary, { request, operation });
+    const status = decodeTxnStatus(response);
+    if (status !== undefined) return status;
+    throw this.#toError("KvCheckTxnStatus", response.error);
   }
 
   /** Sends CheckSecondaryLocks, which rolls back any key that is neither locked nor committed. */
@@ -106,7 +106,7 @@ export class LockRpcs {
     const { sender } = this.routing;
     await sendItems(this.routing, {
       items: keys,
-      keyOf: identity,
+      keyOf: (key) => key,
       ...KEY_BATCH_LIMITS,
       request: (items) => {
         const body: BodyOf<"KvCheckSecondaryLocks"> = { keys: [...items], startVersion: startTs };
@@ -128,7 +128,7 @@ export class LockRpcs {
     const { sender } = this.routing;
     await sendItems(this.routing, {
       items: keys,
-      keyOf: identity,
+      keyOf: (key) => key,
       ...KEY_BATCH_LIMITS,
       request: (items) => sender.request(COMMANDS.KvResolveLock, resolveBody(outcome, items), { context }),
       onResponse: ({ error }) => {
@@ -248,7 +248,7 @@ export class LockRpcs {
 
 export function toStatusQuery(
   lock: LockInfo,
-  options: Pick<TxnStatusQuery, "callerTs" | "currentTs" | "rollsBackIfMissing" | "forcesSyncCommit">,
+  options: Pick<TxnStatusQuery, "callerTs" | "currentTs" | "rollbackIfNotExist" | "forceSyncCommit">,
 ): TxnStatusQuery {
   return {
     primary: lock.primaryLock,
@@ -291,10 +291,6 @@ export function idempotentSender(sender: RequestSender): RequestSender {
       }
     },
   };
-}
-
-function identity<T>(value: T): T {
-  return value;
 }
 
 /**

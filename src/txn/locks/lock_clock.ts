@@ -43,7 +43,7 @@ export class LockClock implements Oracle {
     return ts;
   }
 
-  /** As {@linkcode LockClock.assertIssued}, for a user's timestamp: Unix time is rejected too. */
+  /** Like {@linkcode LockClock.assertIssued}, but also rejects a Unix time passed as a timestamp. */
   assertPast(ts: Timestamp, operation: Operation, action: string = READ_ACTION): void | Promise<void> {
     const pendingCheck = this.assertIssued(ts, operation, action);
     if (pendingCheck === undefined) return this.#assertNotUnixTime(ts, action);

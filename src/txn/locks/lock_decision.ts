@@ -66,7 +66,7 @@ export interface LockConditions {
   /** The primary lock's TTL has expired, in TSO time. */
   readonly isPrimaryExpired: boolean;
   /** The request had `force_sync_commit`. */
-  readonly isSyncForced: boolean;
+  readonly forceSyncCommit: boolean;
 }
 
 export function classifyLock(lock: LockInfo, response: PrimaryStatus, conditions: LockConditions): LockCase {
@@ -78,7 +78,7 @@ export function classifyLock(lock: LockInfo, response: PrimaryStatus, conditions
     case "mismatch":
       return isPessimistic ? "mismatch, pessimistic" : "mismatch, prewritten";
     case "alive": {
-      const isRecoverable = response.asyncPrimary !== undefined && !conditions.isSyncForced;
+      const isRecoverable = response.asyncPrimary !== undefined && !conditions.forceSyncCommit;
       return isRecoverable && conditions.isPrimaryExpired ? "alive, async commit, expired" : "alive";
     }
     case "released":

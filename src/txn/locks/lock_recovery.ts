@@ -3,7 +3,7 @@
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../errors.ts";
 import type { LockRequestContext, LockRpcs } from "./lock_calls.ts";
-import { type FinalStatus, keysOfAsyncCommit } from "./txn_status.ts";
+import type { FinalStatus } from "./txn_status.ts";
 
 /** The outcome of an async commit, or `sync` if it fell back to 2PC and the primary decides. */
 export type AsyncCommitOutcome = FinalStatus | { readonly state: "sync" };
@@ -85,10 +85,6 @@ export async function recoverAsyncCommit(
     onResponse: (response, keys) => secondaries.add(response, keys.length),
   });
   return secondaries.outcome();
-}
-
-export function asyncCommitKeys(primary: LockInfo, primaryKey: Uint8Array): Uint8Array[] {
-  return keysOfAsyncCommit(primaryKey, primary.secondaries);
 }
 
 function formatOutcome(commitTs: bigint): string {

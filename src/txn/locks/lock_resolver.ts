@@ -28,7 +28,7 @@
 // - TTLs are measured from startTs in TSO time, never on the local clock (`lock_clock.ts`). Early expiry can
 //   abort a live transaction, but cannot break atomicity.
 // - An unexpired transaction is aborted only by GC or flashback (`forceResolve()`), by its owner, when its lock
-//   is reported with TTL 0, or by `outcomeOf()` if its primary is missing.
+//   is reported with TTL 0, or by `getOutcome()` if its primary is missing.
 // - All requests are idempotent, so resolution never makes the caller's operation undetermined.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
@@ -45,14 +45,14 @@ import { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { msUntilExpiry } from "./lock_decision.ts";
 import { expandSharedLock, groupLocks, isPessimisticLock, LockWaitRegistry } from "./lock.ts";
-import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
+import { recoverAsyncCommit } from "./lock_recovery.ts";
 import {
   LockResolution,
   type ResolveOptions,
   type ResolverDependencies,
   type ResolveResult,
 } from "./resolve_pass.ts";
-import { isFinal, type TxnOutcome, TxnStatusCache } from "./txn_status.ts";
+import { asyncCommitKeys, isFinal, type TxnOutcome, TxnStatusCache } from "./txn_status.ts";
 import { hex } from "../../bytes/hex.ts";
 
 export type { ResolveOptions, ResolveResult } from "./resolve_pass.ts";
@@ -96,7 +96,7 @@ export class LockResolver {
     const { environment, observe } = settings;
     this.#safePoint = safePoint;
     this.#deps = {
-      calls: new LockRpcs({ routing, settings }),
+      rpcs: new LockRpcs({ routing, settings }),
       clock,
       statuses: new TxnStatusCache(),
       cleaner: new LockCleaner({ background, environment, observe }),
@@ -165,23 +165,23 @@ export class LockResolver {
     context: ContextFields | undefined,
   ): Promise<TxnOutcome> {
     const { startTs, primary, isAbandoned = false } = txn;
-    const { calls, clock, statuses } = this.#deps;
+    const { rpcs, clock, statuses } = this.#deps;
     await clock.assertIssued(startTs as Timestamp, operation, "check the status of transaction");
-    let forcesSyncCommit = false;
+    let forceSyncCommit = false;
     for (;;) {
       operation.deadline.throwIfExpired("check the status of a transaction");
       const cached = statuses.get(txn);
       if (cached !== undefined) return cached.status;
       const currentTs = await clock.now(operation);
-      const response = await calls.checkTxnStatus(
+      const response = await rpcs.checkTxnStatus(
         {
           primary,
           startTs,
           callerTs: 0n,
           // MAX_TS expires the lock, so that a commit request still in flight fails.
           currentTs: isAbandoned ? MAX_TS : currentTs,
-          rollsBackIfMissing: true,
-          forcesSyncCommit,
+          rollbackIfNotExist: true,
+          forceSyncCommit,
           isPessimistic: false,
           isTxnFile: false,
         },
@@ -203,16 +203,16 @@ export class LockResolver {
       }
       const remainingTtlMs = isAbandoned ? 0 : msUntilExpiry(startTs, response.ttlMs, currentTs);
       const { asyncPrimary } = response;
-      if (asyncPrimary !== undefined && !forcesSyncCommit && remainingTtlMs <= 0) {
-        const outcome = await recoverAsyncCommit(calls, asyncPrimary, { operation, context });
+      if (asyncPrimary !== undefined && !forceSyncCommit && remainingTtlMs <= 0) {
+        const outcome = await recoverAsyncCommit(rpcs, asyncPrimary, { operation, context });
         if (outcome.state === "sync") {
-          forcesSyncCommit = true;
+          forceSyncCommit = true;
           continue;
         }
-        const keys = asyncCommitKeys(asyncPrimary, primary);
+        const keys = asyncCommitKeys(primary, asyncPrimary.secondaries);
         statuses.add(txn, outcome, keys);
         const commitTs = outcome.state === "committed" ? outcome.commitTs : 0n;
-        await calls.resolveKeys(keys, { startTs, commitTs, isTxnFile: false }, { operation, context });
+        await rpcs.resolveKeys(keys, { startTs, commitTs, isTxnFile: false }, { operation, context });
         statuses.markResolved(txn);
         return outcome;
       }
@@ -250,9 +250,9 @@ async function batchResolveLocks(
     if (isPessimisticLock(lock)) {
       // Send CheckTxnStatus first. If this lock is the primary, removing it directly would leave the
       // transaction's other locks without one.
-      await forceCheckTxnStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
+      await forceCheckTxnStatus(deps, { lock, forceSyncCommit: false, context }, operation);
       // Use PessimisticRollback, not the transaction's status: this lock may name a stale primary.
-      await deps.calls.rollBack(lock, { operation, context });
+      await deps.rpcs.rollBack(lock, { operation, context });
       continue;
     }
     const { lockVersion: startTs, isTxnFile, key, primaryLock } = lock;
@@ -271,11 +271,11 @@ async function batchResolveLocks(
   // A batch ResolveLock matches by startTs alone, so transactions that share one are resolved by key; see
   // `TxnId`.
   for (const entry of txns.filter((entry) => !hasUniqueStartTs(entry))) {
-    await deps.calls.resolveKeys(entry.keys, entry.outcome, { operation, context });
+    await deps.rpcs.resolveKeys(entry.keys, entry.outcome, { operation, context });
   }
   const uniqueTxns = txns.filter(hasUniqueStartTs).map(({ outcome }) => outcome);
   return uniqueTxns.length === 0 ||
-    await deps.calls.resolveTransactions(region, uniqueTxns, { operation, context });
+    await deps.rpcs.resolveTransactions(region, uniqueTxns, { operation, context });
 }
 
 async function forceResolveCommitTs(
@@ -283,11 +283,11 @@ async function forceResolveCommitTs(
   { lock, context }: { readonly lock: LockInfo; readonly context: ContextFields | undefined },
   operation: Operation,
 ): Promise<bigint> {
-  let response = await forceCheckTxnStatus(deps, { lock, forcesSyncCommit: false, context }, operation);
+  let response = await forceCheckTxnStatus(deps, { lock, forceSyncCommit: false, context }, operation);
   if (response.state === "alive" && response.asyncPrimary !== undefined) {
-    const outcome = await recoverAsyncCommit(deps.calls, response.asyncPrimary, { operation, context });
+    const outcome = await recoverAsyncCommit(deps.rpcs, response.asyncPrimary, { operation, context });
     if (outcome.state !== "sync") return outcome.state === "committed" ? outcome.commitTs : 0n;
-    response = await forceCheckTxnStatus(deps, { lock, forcesSyncCommit: true, context }, operation);
+    response = await forceCheckTxnStatus(deps, { lock, forceSyncCommit: true, context }, operation);
   }
   if (response.state === "committed") return response.commitTs;
   if (response.state === "rolled-back") return 0n;
@@ -296,19 +296,19 @@ async function forceResolveCommitTs(
 }
 
 function forceCheckTxnStatus(
-  { calls }: ResolverDependencies,
-  { lock, forcesSyncCommit, context }: {
+  { rpcs }: ResolverDependencies,
+  { lock, forceSyncCommit, context }: {
     readonly lock: LockInfo;
-    readonly forcesSyncCommit: boolean;
+    readonly forceSyncCommit: boolean;
     readonly context: ContextFields | undefined;
   },
   operation: Operation,
-): ReturnType<ResolverDependencies["calls"]["checkTxnStatus"]> {
+): ReturnType<ResolverDependencies["rpcs"]["checkTxnStatus"]> {
   const query = toStatusQuery(lock, {
     callerTs: 0n,
     currentTs: MAX_TS,
-    rollsBackIfMissing: true,
-    forcesSyncCommit,
+    rollbackIfNotExist: true,
+    forceSyncCommit,
   });
-  return calls.checkTxnStatus(query, operation, context);
+  return rpcs.checkTxnStatus(query, operation, context);
 }

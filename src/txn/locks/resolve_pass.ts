@@ -13,8 +13,14 @@ import { MAX_TS } from "../../types.ts";
 import type { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { classifyLock, LOCK_STEPS, msUntilExpiry, readActionOf, resolveModeOf } from "./lock_decision.ts";
-import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
-import { type FinalStatus, isFinal, type TxnStatus, type TxnStatusCache } from "./txn_status.ts";
+import { recoverAsyncCommit } from "./lock_recovery.ts";
+import {
+  asyncCommitKeys,
+  type FinalStatus,
+  isFinal,
+  type TxnStatus,
+  type TxnStatusCache,
+} from "./txn_status.ts";
 
 export interface ResolveOptions {
   /** The caller's read or start timestamp. 0 does not push min_commit_ts. */
@@ -51,7 +57,7 @@ export interface ResolveResult {
 }
 
 export interface ResolverDependencies {
-  readonly calls: LockRpcs;
+  readonly rpcs: LockRpcs;
   readonly clock: LockClock;
   readonly statuses: TxnStatusCache;
   readonly cleaner: LockCleaner;
@@ -118,15 +124,15 @@ export class LockResolution {
 
   /** Repeats CheckTxnStatus until the step is `wait`, `resolve` or `release`. */
   async #decide(lock: LockInfo, operation: Operation): Promise<LockDecision> {
-    const { calls, clock, statuses } = this.#deps;
+    const { rpcs, clock, statuses } = this.#deps;
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
     const { startTs } = txn;
     const cached = statuses.get(txn);
     if (cached !== undefined) {
       return finalDecision(lock, cached.status, { isFresh: false, allKeys: cached.lockedKeys });
     }
-    let rollsBackIfMissing = false;
-    let forcesSyncCommit = false;
+    let rollbackIfNotExist = false;
+    let forceSyncCommit = false;
     let polls = 0;
     for (;;) {
       operation.deadline.throwIfExpired("resolve a lock");
@@ -134,12 +140,12 @@ export class LockResolution {
       if (startTs > currentTs) return futureLockDecision(lock, currentTs);
       // TiKV reports TTL 0 for a lock that blocks a pessimistic prewrite: it must be resolved unconditionally.
       const isUnconditional = lock.lockTtl === 0n;
-      const response = await calls.checkTxnStatus(
+      const response = await rpcs.checkTxnStatus(
         toStatusQuery(lock, {
           callerTs: this.#options.callerTs,
           currentTs: isUnconditional ? MAX_TS : currentTs,
-          rollsBackIfMissing,
-          forcesSyncCommit,
+          rollbackIfNotExist,
+          forceSyncCommit,
         }),
         operation,
         this.#options.context,
@@ -152,7 +158,7 @@ export class LockResolution {
       const lockCase = classifyLock(lock, response, {
         isLockExpired: lockRemainingMs <= 0,
         isPrimaryExpired: primaryRemainingMs <= 0,
-        isSyncForced: forcesSyncCommit,
+        forceSyncCommit,
       });
       const step = LOCK_STEPS[lockCase];
       const status = response.state === "missing" || response.state === "mismatch" ? undefined : response;
@@ -177,20 +183,20 @@ export class LockResolution {
           });
           break;
         case "roll-back-missing":
-          if (rollsBackIfMissing) throw unknownStatusError(lock, lockCase);
-          rollsBackIfMissing = true;
+          if (rollbackIfNotExist) throw unknownStatusError(lock, lockCase);
+          rollbackIfNotExist = true;
           break;
         case "recover": {
           if (response.state !== "alive" || response.asyncPrimary === undefined) {
             throw unknownStatusError(lock, lockCase);
           }
           const { context } = this.#options;
-          const outcome = await recoverAsyncCommit(calls, response.asyncPrimary, { operation, context });
+          const outcome = await recoverAsyncCommit(rpcs, response.asyncPrimary, { operation, context });
           if (outcome.state === "sync") {
-            forcesSyncCommit = true;
+            forceSyncCommit = true;
             break;
           }
-          const allKeys = asyncCommitKeys(response.asyncPrimary, lock.primaryLock);
+          const allKeys = asyncCommitKeys(lock.primaryLock, response.asyncPrimary.secondaries);
           statuses.add(txn, outcome, allKeys);
           return finalDecision(lock, outcome, { isFresh: false, allKeys });
         }
@@ -215,7 +221,7 @@ export class LockResolution {
     }
     if (keys.length > 0) this.#addLiteResolve(outcome, keys);
     if (regionKeys.length === 0) return;
-    const { calls, cleaner } = this.#deps;
+    const { rpcs, cleaner } = this.#deps;
     await cleaner.run({
       ...this.#jobOptions(operation),
       id: `region/${idOf(outcome)}`,
@@ -223,7 +229,7 @@ export class LockResolution {
       work: async (jobOperation, context, jobKeys) => {
         const clean = this.#isAsync ? new Set<string>() : this.#resolvedRegions;
         for (const key of jobKeys) {
-          await calls.resolveRegion(key, outcome, { operation: jobOperation, context, clean });
+          await rpcs.resolveRegion(key, outcome, { operation: jobOperation, context, clean });
         }
       },
     });
@@ -248,7 +254,7 @@ export class LockResolution {
     const clean = releasesRegion === true ? this.#resolvedRegions : undefined;
     for (const lock of locks) {
       if (decision.isFresh && isPrimaryLock(lock)) continue;
-      await this.#deps.calls.rollBack(lock, { operation, context, clean });
+      await this.#deps.rpcs.rollBack(lock, { operation, context, clean });
     }
   }
 
@@ -265,13 +271,13 @@ export class LockResolution {
     operation: Operation,
     onDone?: () => void,
   ): Promise<void> {
-    const { calls, cleaner } = this.#deps;
+    const { rpcs, cleaner } = this.#deps;
     await cleaner.run({
       ...this.#jobOptions(operation),
       id: `keys/${idOf(outcome)}`,
       keys,
       work: async (jobOperation, context, jobKeys) => {
-        await calls.resolveKeys(jobKeys, outcome, { operation: jobOperation, context });
+        await rpcs.resolveKeys(jobKeys, outcome, { operation: jobOperation, context });
         onDone?.();
       },
     });

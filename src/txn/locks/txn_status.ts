@@ -167,7 +167,7 @@ export function toWriteOutcome(outcome: TxnOutcome): WriteOutcome {
 }
 
 /** Returns all keys of an async commit, without duplicates. */
-export function keysOfAsyncCommit(primary: Uint8Array, secondaries: readonly Uint8Array[]): Uint8Array[] {
+export function asyncCommitKeys(primary: Uint8Array, secondaries: readonly Uint8Array[]): Uint8Array[] {
   return [primary, ...secondaries.filter((key) => !equalBytes(key, primary))];
 }
 

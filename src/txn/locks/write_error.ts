@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The errors of a transaction's write requests.
+// Converts the key errors of write requests to client errors.
 
 import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { redactKey } from "../../bytes/redact.ts";
@@ -16,7 +16,7 @@ export function toWriteError(error: KeyError, { txn, method }: {
   return convertKeyError(error, { method, revealKeys: txn.session.settings.revealKeys });
 }
 
-/** The write conflict for a lock that the transaction does not wait for. */
+/** Creates the error for a lock that fails the write immediately, without a lock wait. */
 export function lockConflictError(
   { session, startTs }: TxnContext,
   lock: Pick<LockInfo, "lockVersion" | "key">,

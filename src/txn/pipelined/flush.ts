@@ -47,7 +47,6 @@ export interface FlushOptions {
   readonly readFlushed: (keys: readonly Uint8Array[], operation: Operation) => Promise<KeyMap<Uint8Array>>;
   /** An earlier flush has locked the primary. */
   readonly isPrimaryFlushed: boolean;
-  /** Called once the primary is locked. */
   readonly onPrimaryLocked: () => void;
 }
 

@@ -33,7 +33,7 @@ export interface PipelineDependencies {
   readonly buffer: WriteBuffer;
   readonly noWait: boolean;
   readonly assertionLevel: AssertionLevel;
-  /** Called as writes leave the buffer. A rejection fails the transaction. */
+  /** Called before each flush with its writes. A rejection fails the transaction. */
   readonly beforeFlush?: (writes: BufferView, operation: Operation) => Promise<void> | undefined;
   /** Called when the first flush starts; from then on the transaction has locks to clean up. */
   readonly onStart: () => void;
@@ -112,7 +112,7 @@ export class Pipeline {
     return this.#sizeBytes;
   }
 
-  /** The memory of the in-flight flush. */
+  /** Memory usage of the buffer being flushed. */
   get memoryBytes(): number {
     return this.#flushing?.writes.memoryBytes ?? 0;
   }
@@ -243,7 +243,7 @@ export class Pipeline {
           ranges: this.#ranges,
           readFlushed: (keys, child) => readFlushed(txn, keys, child),
           isPrimaryFlushed: this.#heartbeat.isRunning || this.#heartbeat.abortError !== undefined,
-          // Do not restart heartbeats for a lost primary: other transactions may have seen it rolled back.
+          // Do not restart the heartbeat if the primary lock was lost: others may have seen it rolled back.
           onPrimaryLocked: () => this.#heartbeat.abortError ?? this.#heartbeat.start(primary.key),
         }, operation);
       }

@@ -39,7 +39,7 @@ export interface ScanStats {
 
 /** Server-side timings. */
 export interface TimeStats {
-  /** Waiting for a thread. */
+  /** Time queued for a read pool thread. */
   readonly waitMs: number;
   /** Processing time. */
   readonly processMs: number;
@@ -49,9 +49,9 @@ export interface TimeStats {
   readonly suspendMs: number;
   /** Time to acquire an engine snapshot, including any ReadIndex request. */
   readonly snapshotMs: number;
-  /** Reading blocks from disk. */
+  /** Time spent reading RocksDB blocks from disk. */
   readonly blockReadMs: number;
-  /** From the arrival of a request to its response. */
+  /** Total server-side RPC time. */
   readonly rpcMs: number;
 }
 
@@ -69,11 +69,11 @@ export interface PoolStats {
   readonly cpuMs: number;
 }
 
-/** Which replicas served follower and stale reads. */
+/** Request counts of follower reads and stale reads, by serving replica. */
 export interface ReplicaStats {
-  /** Requests that leaders served. */
+  /** Number of requests served by leaders. */
   readonly leaders: number;
-  /** Requests that other replicas served. */
+  /** Number of requests served by followers and learners. */
   readonly followers: number;
   /** Stale reads that the first replica served. */
   readonly staleHits: number;
@@ -166,7 +166,7 @@ export class ReadDetails {
     return this.#pool;
   }
 
-  /** Which replicas served stale reads and reads with `replicaRead` or `busyThresholdMs`. */
+  /** Replica statistics of stale reads and reads with `replicaRead` or `busyThresholdMs`. */
   get replicas(): ReplicaStats {
     return this.#replicas;
   }
@@ -204,7 +204,7 @@ export class ReadDetails {
     });
   }
 
-  /** One line for logs. */
+  /** Formats the statistics as a single log line. */
   toString(): string {
     const requests = [...this.#requests].map(([name, { count, totalMs }]) =>
       `${count} ${name} in ${formatMs(totalMs)}`

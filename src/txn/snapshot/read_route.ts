@@ -24,13 +24,13 @@ export interface ReplicaReadOptions {
    * leader, which costs a round trip. A function chooses per request from its key count (for a scan, the
    * maximum).
    *
-   * @default {"leader"} for stale reads, `"closest"` or, without labels, `"any"`
+   * @default {"leader"} stale reads default to `"closest"`, or to `"any"` if there are no labels
    */
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
   /**
    * Among the replicas allowed by `replicaRead`, prefers stores that have all these labels.
    *
-   * @default with `"closest"` the `labels` of the client
+   * @default the client's `labels` if `replicaRead` is `"closest"`
    */
   readonly matchLabels?: Readonly<Record<string, string>> | undefined;
   /** Among the replicas allowed by `replicaRead`, prefers these store IDs. */
@@ -49,7 +49,7 @@ export interface RoutedRequest {
   /** The maximum number of keys returned. */
   readonly keys: number;
   /** Whether the read has encountered a lock. */
-  readonly hasMetLock: boolean;
+  readonly isLockRetry: boolean;
 }
 
 /** The replica selection policy of a snapshot or transaction. */
@@ -118,8 +118,8 @@ export function createReplicaPolicy(
 
 // A stale read that encountered a lock is retried on the leader: a follower may not have applied the
 // ResolveLock yet.
-function routeAfterLock(route: ReadRoute | undefined, { hasMetLock }: RoutedRequest): ReadRoute | undefined {
-  return hasMetLock && route?.isStale === true ? undefined : route;
+function routeAfterLock(route: ReadRoute | undefined, { isLockRetry }: RoutedRequest): ReadRoute | undefined {
+  return isLockRetry && route?.isStale === true ? undefined : route;
 }
 
 function checkReplicaRead(value: unknown): ReplicaRead {

@@ -63,7 +63,7 @@ export interface VersionedValue<V = Uint8Array> {
  */
 export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V> {
-  /** The read timestamp; all bits are set for `"latest"`. */
+  /** The read timestamp; 2^64 - 1 for `"latest"`. */
   readonly ts: Timestamp;
 
   /**
@@ -143,9 +143,9 @@ export async function openSnapshot(
     async (operation) => {
       const { staleMs, maxStaleMs, routes } = settings;
       let { ts } = settings;
-      if (staleMs !== undefined) ts = await deps.staleTime.ago(staleMs, operation);
+      if (staleMs !== undefined) ts = await deps.staleTs.tsAgo(staleMs, operation);
       else if (maxStaleMs !== undefined) {
-        ts = await deps.staleTime.newest(maxStaleMs, routes?.labels ?? new Map(), operation);
+        ts = await deps.staleTs.boundedTs(maxStaleMs, routes?.labels ?? new Map(), operation);
       }
       const snapshotDeps = { ...deps, session: admittedSession(deps.session) };
       const reads = new SnapshotReads(snapshotDeps, ts ?? await timestamp(operation), settings);
@@ -226,7 +226,7 @@ function toVersionedValue<T>(value: T, { commitTs }: VersionedBytes): VersionedV
   return attachToJson({ value, commitTs: commitTs as Timestamp });
 }
 
-/** Runs the reads of a snapshot as public calls, with the defaults of one view. */
+/** Runs each snapshot read in its own operation, with the view's default `CallOptions`. */
 export class SnapshotViewSource implements ByteSource {
   readonly names: ReadNames = READ_NAMES;
   readonly scanOptions: typeof SNAPSHOT_SCAN_SCHEMA = SNAPSHOT_SCAN_SCHEMA;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { TimeSlicer } from "../../async/time/time_slice.ts";
-import { copyBytes, copyInto, IS_ALLOCATION_CHEAP } from "../../bytes/concat.ts";
+import { copyBytes, copyInto, EMPTY, IS_ALLOCATION_CHEAP } from "../../bytes/concat.ts";
 import { insertUnchecked, KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { pooledArray } from "../../bytes/pool.ts";
 
@@ -218,4 +218,3 @@ const BLOCK_BYTES = 4 * 1024;
 const MAX_SHARED_BYTES = 512;
 /** The size limit of a packed batch, because one entry that is not evicted keeps the whole buffer alive. */
 const MAX_PACKED_BYTES = 64 * 1024;
-const EMPTY = new Uint8Array(0);

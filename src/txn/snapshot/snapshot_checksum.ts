@@ -97,7 +97,7 @@ async function checkFlashback(
   operation: Operation,
 ): Promise<Stale | undefined> {
   const { sender } = snapshot.deps.session.routing;
-  const options = snapshot.requestOptions({ isFirst: true, keys: 1, hasMetLock: false });
+  const options = snapshot.requestOptions({ isFirst: true, keys: 1, isLockRetry: false });
   const request = sender.request(COMMANDS.KvBatchGet, { keys: [], version: snapshot.ts }, options);
   const response = await snapshot.record(request, operation, () => sender.send(region, request, operation));
   if (response === STALE) return STALE;
@@ -127,8 +127,8 @@ async function checksumRegion(
   let resolver: ReadLockResolver | undefined;
   try {
     for (;;) {
-      const hasMetLock = resolver !== undefined;
-      const options = snapshot.requestOptions({ isFirst: !hasMetLock, keys: 1, hasMetLock });
+      const isLockRetry = resolver !== undefined;
+      const options = snapshot.requestOptions({ isFirst: !isLockRetry, keys: 1, isLockRetry });
       const request = sender.request(COMMANDS.Coprocessor, body, options);
       const response = await snapshot.record<WithoutExecDetails<Response> | Stale>(
         request,

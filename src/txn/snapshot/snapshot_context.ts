@@ -23,7 +23,7 @@ export interface SnapshotDependencies {
   readonly locks: LockResolver;
   readonly safePoint: SafePointCache;
   readonly clock: Pick<LockClock, "assertPast" | "now">;
-  readonly staleTime: Pick<StaleTsProvider, "ago" | "newest">;
+  readonly staleTs: Pick<StaleTsProvider, "tsAgo" | "boundedTs">;
   /** Set by reads that must not wait for every live lock. */
   readonly limitLockWait?: LockWaitLimit | undefined;
 }
@@ -32,7 +32,7 @@ export interface ReadHints {
   /** Requests the commit timestamp of each value. */
   readonly needsCommitTs?: boolean | undefined;
   /** An earlier request found these keys locked. */
-  readonly hasMetLock?: boolean | undefined;
+  readonly isLockRetry?: boolean | undefined;
 }
 
 export interface ReadAttempt extends RoutedRequest {

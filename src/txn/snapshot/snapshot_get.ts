@@ -25,11 +25,11 @@ export async function getFromStore(
   const { sender } = snapshot.deps.session.routing;
   const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
   const { resolved } = snapshot;
-  let locked: ReadLockResolver | undefined;
+  let resolver: ReadLockResolver | undefined;
   try {
     for (;;) {
-      const hasMetLock = locked !== undefined;
-      const attempt = { isFirst: !hasMetLock, resolved, keys: 1, hasMetLock };
+      const isLockRetry = resolver !== undefined;
+      const attempt = { isFirst: !isLockRetry, resolved, keys: 1, isLockRetry };
       const request = sender.request(COMMANDS.KvGet, body, snapshot.requestOptions(attempt));
       const response = await snapshot.record(
         request,
@@ -42,11 +42,11 @@ export async function getFromStore(
       }
       const locks = locksInError(response.error);
       if (locks.length === 0) throw snapshot.toError("KvGet", response.error);
-      locked ??= new ReadLockResolver(snapshot, { resolved, isLite: true, mustResolve: needsCommitTs });
-      await locked.resolve(locks, operation);
+      resolver ??= new ReadLockResolver(snapshot, { resolved, isLite: true, mustResolve: needsCommitTs });
+      await resolver.resolve(locks, operation);
     }
   } finally {
-    locked?.done();
+    resolver?.done();
   }
 }
 
@@ -95,9 +95,13 @@ export function batchGetFromStores(
   const region = keys[0] && regions.peek(keys[0]);
   const isSingleRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
     keys.every((key) => regions.peek(key) === region);
-  const batches = isSingleRequest
-    ? [{ region, items: keys }]
-    : new LazyBatcher({ regions, items: keys, keyOf, maxSize: KEYS_PER_REQUEST, sizeOf });
+  const batches = isSingleRequest ? [{ region, items: keys }] : new LazyBatcher({
+    regions,
+    items: keys,
+    keyOf: (key) => key,
+    maxSize: KEYS_PER_REQUEST,
+    sizeOf: () => 1,
+  });
   return runShards<KeyBatch>(
     batches,
     (batch, batchOperation) =>
@@ -113,16 +117,13 @@ async function regroup(
   operation: Operation,
 ): Promise<KeyBatch[]> {
   const { regions } = snapshot.deps.session.routing;
-  const batches = await shardItems(keys, { regions, operation, keyOf, cut: (items) => [items] });
+  const batches = await shardItems(keys, {
+    regions,
+    operation,
+    keyOf: (key) => key,
+    cut: (items) => [items],
+  });
   return batches.map((batch) => ({ ...batch, isRetry: true }));
-}
-
-function keyOf(key: Uint8Array): Uint8Array {
-  return key;
-}
-
-function sizeOf(): number {
-  return 1;
 }
 
 /** Reads one batch, resolving locks and retrying the locked keys. */
@@ -132,15 +133,15 @@ async function readBatch(
   { read, operation }: { readonly read: BatchRead; readonly operation: Operation },
 ): Promise<KeyBatch[] | undefined> {
   const { sender } = snapshot.deps.session.routing;
-  const { needsCommitTs = false, hasMetLock = false } = read;
+  const { needsCommitTs = false, isLockRetry = false } = read;
   let pendingKeys: readonly Uint8Array[] = items;
-  let locked: ReadLockResolver | undefined;
+  let resolver: ReadLockResolver | undefined;
   try {
     for (;;) {
       const attempt = {
-        isFirst: !isRetry && locked === undefined,
+        isFirst: !isRetry && resolver === undefined,
         keys: pendingKeys.length,
-        hasMetLock: hasMetLock || locked !== undefined,
+        isLockRetry: isLockRetry || resolver !== undefined,
       };
       const request = sender.request(COMMANDS.KvBatchGet, {
         keys: pendingKeys,
@@ -163,11 +164,11 @@ async function readBatch(
         const lockedKeySet = new KeySet(lockedKeys);
         pendingKeys = pendingKeys.filter((key) => lockedKeySet.has(key));
       }
-      locked ??= new ReadLockResolver(snapshot, { mustResolve: needsCommitTs });
-      await locked.resolve(locks, operation);
+      resolver ??= new ReadLockResolver(snapshot, { mustResolve: needsCommitTs });
+      await resolver.resolve(locks, operation);
     }
   } finally {
-    locked?.done();
+    resolver?.done();
   }
 }
 

@@ -56,7 +56,7 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
    * Lets any replica that has caught up to the timestamp serve the read locally; otherwise the leader serves
    * it. Intended for a `ts` at least a few seconds old. It does not change the result.
    *
-   * @default {false} true with `staleMs` and `maxStaleMs`
+   * @default `true` if `staleMs` or `maxStaleMs` is set, otherwise `false`
    */
   readonly staleRead?: boolean | undefined;
   /**
@@ -99,7 +99,7 @@ export interface SnapshotScanOptions<K = never> extends ReadScanOptions<K> {
   /**
    * Samples about every n-th key, to estimate the key distribution. The count restarts on each page.
    *
-   * @default {0} all of them
+   * @default {0} no sampling
    */
   readonly sampleStep?: number | undefined;
 }

@@ -87,7 +87,7 @@ export class SnapshotReads extends SnapshotContext {
   async batchGetVersioned(
     encodedKeys: readonly Uint8Array[] | Promise<readonly Uint8Array[]>,
     operation: Operation,
-    { needsCommitTs = false, hasMetLock }: ReadHints = {},
+    { needsCommitTs = false, isLockRetry }: ReadHints = {},
   ): Promise<KeyMap<VersionedBytes | undefined>> {
     const keys = isPromise(encodedKeys) ? await encodedKeys : encodedKeys;
     this.assertFixedTs("read several keys");
@@ -112,7 +112,7 @@ export class SnapshotReads extends SnapshotContext {
     try {
       const pendingPrepare = this.prepare(operation);
       if (pendingPrepare !== undefined) await pendingPrepare;
-      await batchGetFromStores(this, cacheMisses, { needsCommitTs, hasMetLock, values: result }, operation);
+      await batchGetFromStores(this, cacheMisses, { needsCommitTs, isLockRetry, values: result }, operation);
       const pendingCheck = this.deps.safePoint.check(this.ts, operation);
       if (pendingCheck !== undefined) await pendingCheck;
     } finally {

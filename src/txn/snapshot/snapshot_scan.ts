@@ -85,7 +85,7 @@ async function sendScan(
         snapshot.requestOptions({
           isFirst: operation.attempts === 0,
           keys: page.limit,
-          hasMetLock: resolver !== undefined,
+          isLockRetry: resolver !== undefined,
         }),
       );
       const response = await snapshot.record(
@@ -144,7 +144,7 @@ async function readLockedKeys(
     resolver.done();
   }
   const values = new KeyMap<VersionedBytes>();
-  await batchGetFromStores(snapshot, lockedKeys, { values, hasMetLock: true }, operation);
+  await batchGetFromStores(snapshot, lockedKeys, { values, isLockRetry: true }, operation);
   return values;
 }
 

@@ -31,7 +31,7 @@ export class StaleTsProvider {
   }
 
   /** Returns the timestamp of `ms` ago. Waits for PD only if the last TSO response is older than that. */
-  async ago(ms: number, operation: Operation): Promise<Timestamp> {
+  async tsAgo(ms: number, operation: Operation): Promise<Timestamp> {
     const { clock } = this.#options;
     const ageMs = this.#ageMs();
     if (ageMs > ms) await clock.timestamp(operation);
@@ -42,24 +42,24 @@ export class StaleTsProvider {
     if (physicalMs <= 0) {
       throw new RangeError(`Cannot read ${ms} ms in the past: that is before the cluster's first timestamp`);
     }
-    const ago = timestampOf(BigInt(physicalMs), 0n);
-    return ago < last.ts ? ago : last.ts;
+    const staleTs = timestampOf(BigInt(physicalMs), 0n);
+    return staleTs < last.ts ? staleTs : last.ts;
   }
 
   /** Returns the safe timestamp of the stores that match `labels`, but at most `maxMs` in the past. */
-  async newest(
+  async boundedTs(
     maxMs: number,
     labels: ReadonlyMap<string, string>,
     operation: Operation,
   ): Promise<Timestamp> {
     const { clock, safeTs } = this.#options;
-    const oldestAllowedTs = await this.ago(maxMs, operation);
+    const oldestAllowedTs = await this.tsAgo(maxMs, operation);
     const minSafeTs = await safeTs.minimum(labels, operation);
     const { last } = clock;
     // A safe timestamp should never exceed the TSO. Cap it at the last timestamp from PD in case a store
     // reports a bad value.
-    const newest = last !== undefined && minSafeTs > last.ts ? last.ts : minSafeTs;
-    return newest > oldestAllowedTs ? newest as Timestamp : oldestAllowedTs;
+    const readableTs = last !== undefined && minSafeTs > last.ts ? last.ts : minSafeTs;
+    return readableTs > oldestAllowedTs ? readableTs as Timestamp : oldestAllowedTs;
   }
 
   #ageMs(): number {

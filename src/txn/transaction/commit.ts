@@ -68,7 +68,9 @@ export async function commitWrites(context: CommitContext, operation: Operation)
 
 function storedValueReader({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
   const writes = { get: () => undefined, entries: () => [] };
-  return { batchGet: (keys, operation) => reads.batchGet(keys, { operation, writes, validates: "nothing" }) };
+  return {
+    batchGet: (keys, operation) => reads.batchGet(keys, { operation, writes, validation: "nothing" }),
+  };
 }
 
 /** Commits a pipelined transaction: flushes the remaining writes, then commits the primary. */

@@ -470,7 +470,6 @@ export class TransactionCore implements TransactionData {
   }
 }
 
-/** The hint in the error for a full buffer. */
 function bufferFullHint({ pipelined, isPessimistic }: TxnSettings): string | undefined {
   if (pipelined !== undefined) return "await txn.ready() between writes to let the buffer drain";
   return isPessimistic ? undefined : "{ pipelined: true } allows larger transactions";
@@ -486,7 +485,7 @@ export interface TrackedCall {
   /** The name used in errors, such as `"txn.get"`. */
   readonly name: string;
   /** Whether it runs a user callback, which cannot be cancelled. */
-  readonly isUser?: boolean | undefined;
+  readonly hasCallback?: boolean | undefined;
   /** The names of its nested calls. */
   readonly nested?: readonly string[] | undefined;
 }
@@ -533,7 +532,7 @@ class TransactionCalls {
   async settled(): Promise<void> {
     const promises = Array.from(
       this.#running,
-      ({ promise, isUser }) => isUser === true ? undefined : promise,
+      ({ promise, hasCallback }) => hasCallback === true ? undefined : promise,
     );
     await Promise.allSettled(promises);
   }

@@ -203,7 +203,7 @@ export class TransactionDetails {
     });
   }
 
-  /** One line for logs. */
+  /** Formats the statistics as a single log line. */
   toString(): string {
     const requests = [...this.#requests].map(([name, { count, busyMs, ids, slowest }]) =>
       `${count} ${name} to ${ids.size} regions in ${formatMs(busyMs)} (slowest ${formatMs(slowest.ms)})`

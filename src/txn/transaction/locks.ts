@@ -53,7 +53,7 @@ async function lockOptimistic(
     : await data.reads.batchGet(keys, {
       operation,
       writes: data.buffer,
-      validates: validationModeOf(request),
+      validation: validationModeOf(request),
     });
   data.assertActive("lock keys");
   const locked = new KeyMap<LockedValue>();
@@ -125,7 +125,7 @@ async function lockPessimistic(
     const storedValues = await data.reads.batchGet(alreadyLockedKeys, {
       operation,
       writes: data.buffer,
-      validates: validationMode,
+      validation: validationMode,
     });
     for (const key of alreadyLockedKeys) {
       const value = storedValues.get(key);

@@ -114,7 +114,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
    * Enables fair locking in a pessimistic transaction: TiKV grants a released lock to the oldest waiter, so
    * that later requests cannot overtake it. If disabled, waiters are woken and compete for the lock again.
    *
-   * @default {true} ignored by stores without support
+   * @default {true} stores that do not support fair locking ignore it
    */
   readonly fairLocking?: boolean | undefined;
   /**
@@ -211,7 +211,7 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   /**
    * Maximum number of keys written or locked. Further keys are rejected with `too-large`.
    *
-   * @default {1000000} each has about 50 bytes of overhead; client-go has no limit
+   * @default {1000000} each key has about 50 bytes of overhead; client-go has no limit
    */
   readonly maxKeys?: number | undefined;
   /** Collects execution statistics, including reads. */
@@ -247,7 +247,7 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
    *
    * A value of `maxAttempts` or more disables all of this, and retries only back off.
    *
-   * @default {3} never with `mode: "optimistic"` or the client's `localLatches`
+   * @default {3} disabled with `mode: "optimistic"` or the client's `localLatches`
    */
   readonly pessimisticAfter?: number | undefined;
 }

@@ -49,7 +49,7 @@ export class TransactionSource implements ByteSource {
     return core.run(
       name,
       options,
-      (operation) => core.reads.get(key, { operation, writes, validates: validationMode }),
+      (operation) => core.reads.get(key, { operation, writes, validation: validationMode }),
     );
   }
 
@@ -68,7 +68,7 @@ export class TransactionSource implements ByteSource {
     return core.run(
       READ_NAMES.batchGet,
       options,
-      (operation) => core.reads.batchGet(encoded, { operation, writes, validates: validationMode }),
+      (operation) => core.reads.batchGet(encoded, { operation, writes, validation: validationMode }),
     );
   }
 
@@ -87,7 +87,7 @@ export class TransactionSource implements ByteSource {
     return await core.run(
       READ_NAMES.count,
       options,
-      (operation) => countKeys(core, range, { operation, writes, validates: validationMode }),
+      (operation) => countKeys(core, range, { operation, writes, validation: validationMode }),
     );
   }
 
@@ -123,7 +123,7 @@ export class StatementReader<K extends KeyCodec<unknown>, V extends Codec<unknow
 export async function countKeys(
   { buffer, reads }: TransactionData,
   range: KeyRange,
-  { operation, writes, validates: validationMode }: TransactionRead,
+  { operation, writes, validation: validationMode }: TransactionRead,
 ): Promise<number> {
   // Collect the buffered keys before the first await, so that writes made after the call are not counted.
   const writtenKeys: Uint8Array[] = [];

@@ -28,7 +28,7 @@ export interface TransactionReadsOptions {
 export interface TransactionRead {
   readonly operation: Operation;
   readonly writes: BufferView;
-  readonly validates: ValidationMode;
+  readonly validation: ValidationMode;
 }
 
 export interface TransactionReadView extends Pick<TransactionRead, "writes"> {
@@ -106,28 +106,28 @@ export class TransactionReads {
 
   async get(
     key: Uint8Array,
-    { operation, writes, validates }: TransactionRead,
+    { operation, writes, validation }: TransactionRead,
   ): Promise<Uint8Array | undefined> {
     const pendingWrite = writes.get(key);
     if (pendingWrite?.kind === "value") return pendingWrite.value;
     if (pendingWrite?.kind === "tombstone") return undefined;
-    const log = validates === "nothing" ? undefined : this.log;
+    const log = validation === "nothing" ? undefined : this.log;
     const source = this.needsCurrentRead(key)
       ? this.forUpdateSnapshot()
       : this.statement === undefined
       ? this.#snapshot
       : await this.source(operation);
     const value = await source.get(key, operation);
-    log?.addKey(toKeyRead(key, { value, validates, ts: source.ts }));
+    log?.addKey(toKeyRead(key, { value, validation, ts: source.ts }));
     return value;
   }
 
   /** Omits missing keys. */
   async batchGet(
     keys: readonly Uint8Array[],
-    { operation, writes, validates }: TransactionRead,
+    { operation, writes, validation }: TransactionRead,
   ): Promise<KeyMap<Uint8Array>> {
-    const log = validates === "nothing" ? undefined : this.log;
+    const log = validation === "nothing" ? undefined : this.log;
     const bufferedValues = new KeyMap<Uint8Array>();
     const snapshotKeys: Uint8Array[] = [];
     const locked: Uint8Array[] = [];
@@ -147,7 +147,7 @@ export class TransactionReads {
       results.push(values);
       if (log === undefined) return undefined;
       const { ts } = batch.source;
-      for (const key of batch.keys) log.addKey(toKeyRead(key, { value: values.get(key), validates, ts }));
+      for (const key of batch.keys) log.addKey(toKeyRead(key, { value: values.get(key), validation, ts }));
       return undefined;
     }, { operation, concurrency: batches.length });
     const nonEmptyResults = results.filter(({ size }) => size > 0);
@@ -184,9 +184,9 @@ export class TransactionReads {
 
 function toKeyRead(
   key: Uint8Array,
-  { value, validates, ts }: Pick<KeyRead, "value" | "ts"> & Pick<TransactionRead, "validates">,
+  { value, validation, ts }: Pick<KeyRead, "value" | "ts"> & Pick<TransactionRead, "validation">,
 ): KeyRead {
-  return { key, exists: value !== undefined, value: validates === "values" ? value : undefined, ts };
+  return { key, exists: value !== undefined, value: validation === "values" ? value : undefined, ts };
 }
 
 interface SourceBatch {

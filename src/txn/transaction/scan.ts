@@ -138,7 +138,8 @@ async function applyLockedValues(
       core.run(
         name,
         scan,
-        (operation) => core.reads.batchGet([...lockedKeys], { operation, writes, validates: validationMode }),
+        (operation) =>
+          core.reads.batchGet([...lockedKeys], { operation, writes, validation: validationMode }),
       ),
   );
   const stored = page.filter(({ key }) => !lockedKeys.has(key));

@@ -7,7 +7,6 @@ import { formatOwner, type ResolvingLock } from "../locks/lock.ts";
 
 /** Accepts reads, writes and locks, until commit or rollback. */
 export interface ActiveState {
-  /** The state discriminant. */
   readonly name: "active";
 }
 
@@ -17,13 +16,11 @@ export interface ActiveState {
  * undetermined.
  */
 export interface CommittingState {
-  /** The state discriminant. */
   readonly name: "committing";
 }
 
 /** Final state: the writes are visible. */
 export interface CommittedState {
-  /** The state discriminant. */
   readonly name: "committed";
   /** The commit timestamp; undefined if there were no writes. */
   readonly commitTs: Timestamp | undefined;
@@ -36,7 +33,6 @@ export interface CommittedState {
  * determines the outcome.
  */
 export interface UndeterminedState {
-  /** The state discriminant. */
   readonly name: "undetermined";
   /** The error that made the outcome undetermined. */
   readonly cause: unknown;
@@ -47,7 +43,6 @@ export interface UndeterminedState {
  * to expire by its TTL.
  */
 export interface RollingBackState {
-  /** The state discriminant. */
   readonly name: "rolling-back";
   /** The reason for the rollback; absent if the caller requested it. */
   readonly cause: unknown;
@@ -55,7 +50,6 @@ export interface RollingBackState {
 
 /** Final state: none of the writes will become visible. */
 export interface RolledBackState {
-  /** The state discriminant. */
   readonly name: "rolled-back";
   /** The reason for the rollback; absent if the caller requested it. */
   readonly cause: unknown;

@@ -296,7 +296,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     options?: StatementOptions,
   ): Promise<T> {
     // Tracked like any call, so that it must finish before commit.
-    const call = { name: "txn.statement", isUser: true };
+    const call = { name: "txn.statement", hasCallback: true };
     const [core, coding, isUnvalidated] = [this.#core, this.#coding, this.#isUnvalidated];
     return core.call(call, async () => {
       if (typeof body !== "function") throw new TypeError("Cannot run the statement: expected a function");
@@ -380,7 +380,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<ValueOut<V> | undefined> {
     const [core, coding] = [this.#core, this.#coding];
     // The callback cannot be cancelled, so rollback must not wait for this call.
-    return core.call({ name, isUser: true }, async () => {
+    return core.call({ name, hasCallback: true }, async () => {
       checkCallOptions(options, UPDATE_OPTION_NAMES);
       if (typeof change !== "function") {
         throw new TypeError(`Cannot use ${describeType(change)} as the update callback: expected a function`);
@@ -401,7 +401,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           name,
           call,
           (operation) =>
-            core.reads.get(encoded, { operation, writes: core.buffer, validates: validationMode }),
+            core.reads.get(encoded, { operation, writes: core.buffer, validation: validationMode }),
         );
       };
       const encode = (value: Changed<V>): Uint8Array | undefined =>
@@ -428,7 +428,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   [RUN_COMPOSITE]<T>(call: CompositeCall, work: () => Promise<T>): Promise<T> {
     // Marked as a user call, so that rollback waits only for the nested calls.
-    return this.#core.call({ ...call, isUser: true }, work);
+    return this.#core.call({ ...call, hasCallback: true }, work);
   }
 
   async #lock(

@@ -65,7 +65,6 @@ function bufferInsert(data: TransactionData, { key, value, isLazy }: Insert): vo
   buffer.put(key, value, changes);
 }
 
-/** Asserts whether a key existed before the transaction. */
 export function assertKey(data: TransactionData, key: Uint8Array, assertion: "exists" | "not-exists"): void {
   const name = assertion === "exists" ? "assertExists" : "assertNotExists";
   data.assertActive(name);

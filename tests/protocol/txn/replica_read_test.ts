@@ -201,7 +201,7 @@ test("[TXN-150] [TXN-151] [TXN-152] invalid replica and stale read options are r
 
 test("[TXN-150] [TXN-152] a transaction supports replica reads but never stale reads", () => {
   const clientSettings = { maxEntryBytes: 1, labels: ZONE, isolation: "snapshot" } as const;
-  const request = { keys: 1, hasMetLock: true };
+  const request = { keys: 1, isLockRetry: true };
   assert.equal(checkBeginOptions({}, clientSettings).routes, undefined);
   const closestRoutes =
     checkBeginOptions({ replicaRead: "closest", busyThresholdMs: 9 }, clientSettings).routes;

@@ -129,7 +129,7 @@ export function scriptedFixture(
     locks,
     safePoint,
     clock: lockClock,
-    staleTime: staleTsProvider,
+    staleTs: staleTsProvider,
   };
   return {
     clock,

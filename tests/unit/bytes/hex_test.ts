@@ -37,7 +37,7 @@ test("escapeBytes() keeps printable ASCII and escapes all other bytes", () => {
   assert.equal(escapeBytes(utf8Encode('a b~"\\\n\x7fé')), 'a b~"\\\\\\x0a\\x7f\\xc3\\xa9');
 });
 
-test("shortKey() redacts the key and prints only its length unless revealKeys is set", () => {
+test("redactKey() redacts the key and prints only its length unless revealKeys is set", () => {
   assert.equal(redactKey(Uint8Array.of(1, 2), false), "<redacted> (2 bytes)");
   assert.equal(redactKey(Uint8Array.of(1), false), "<redacted> (1 byte)");
   assert.equal(redactKey(Uint8Array.of(), false), "<redacted> (0 bytes)");

@@ -99,7 +99,7 @@ test("[TXN-156] keyAfter() returns the immediate successor", () => {
   }));
 });
 
-test("underPrefix() preserves range membership and excludes keys outside the prefix", () => {
+test("prefixRange() preserves range membership and excludes keys outside the prefix", () => {
   fc.assert(fc.property(shortKeys(), ranges(), shortKeys(), shortKeys(), (prefix, range, key, otherKey) => {
     const prefixedRange = prefixRange(prefix, range);
     assert.equal(contains(prefixedRange, Uint8Array.of(...prefix, ...key)), contains(range, key));

@@ -114,7 +114,7 @@ test("bytes() returns a view of the field", () => {
   throwsKind(() => input.bytes(), "protocol");
 });
 
-test("ownBytes() returns an exact-size copy for any length", () => {
+test("copyBytes() returns an exact-size copy for any length", () => {
   for (const length of [0, 1, 32, 33, 5_000]) {
     const encoded = bytesField(length);
     const copy = new ProtoReader(encoded).copyBytes();

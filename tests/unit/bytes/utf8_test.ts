@@ -70,7 +70,7 @@ test("toBytes() accepts a Uint8Array from another realm", () => {
   assert.deepEqual(bytes, Uint8Array.of(2, 3));
 });
 
-test("nameOf() describes a value's type without revealing its content", () => {
+test("describeType() describes a value's type without revealing its content", () => {
   const descriptions = [undefined, null, "secret", 1, {}, [], new Map(), Object.create(null)].map(
     describeType,
   );

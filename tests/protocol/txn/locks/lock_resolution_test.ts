@@ -379,7 +379,7 @@ test("[T-34] [TXN-168] each shared lock is resolved separately, and the enclosin
   }
 });
 
-test("[TXN-170] outcomeOf() times out on a live transaction and reports that it is still running", async () => {
+test("[TXN-170] getOutcome() times out on a live transaction and reports that it is still running", async () => {
   const fixture = scriptedFixture(() => ({
     ...EMPTY_RESPONSE,
     lockTtl: 60_000n,

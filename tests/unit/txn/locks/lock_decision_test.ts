@@ -16,8 +16,8 @@ import {
 } from "../../../../src/txn/locks/lock_decision.ts";
 import { SecondaryStatuses } from "../../../../src/txn/locks/lock_recovery.ts";
 import {
+  asyncCommitKeys,
   decodeTxnStatus,
-  keysOfAsyncCommit,
   type PrimaryStatus,
   type TxnId,
   type TxnStatus,
@@ -46,7 +46,7 @@ const ALIVE: TxnStatus = {
   asyncPrimary: undefined,
 };
 const ASYNC: TxnStatus = { ...ALIVE, asyncPrimary: lock({ useAsyncCommit: true }) };
-const NOT_EXPIRED: LockConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
+const NOT_EXPIRED: LockConditions = { isLockExpired: false, isPrimaryExpired: false, forceSyncCommit: false };
 
 test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and primary status to a resolution step", () => {
   const rows: [LockInfo, PrimaryStatus, Partial<LockConditions>, LockStep][] = [
@@ -63,7 +63,7 @@ test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and prima
     [PUT, ASYNC, {}, "wait"],
     [PUT, ASYNC, { isPrimaryExpired: true }, "recover"],
     [PESSIMISTIC, ASYNC, { isPrimaryExpired: true }, "recover"],
-    [PUT, ASYNC, { isPrimaryExpired: true, isSyncForced: true }, "wait"],
+    [PUT, ASYNC, { isPrimaryExpired: true, forceSyncCommit: true }, "wait"],
     [PUT, { state: "committed", commitTs: 9n }, {}, "resolve"],
     [PUT, { state: "rolled-back" }, {}, "resolve"],
     [PESSIMISTIC, { state: "committed", commitTs: 9n }, {}, "release"],
@@ -124,7 +124,7 @@ test("[TXN-163] [T-76] small transactions are resolved by key (resolve lock lite
   assert.deepEqual(modes, ["keys", "region", "keys", "nothing", "region"]);
 });
 
-test("[TXN-160] [T-26] primaryStatusOf() distinguishes a released pessimistic lock from a rollback", () => {
+test("[TXN-160] [T-26] decodeTxnStatus() distinguishes a released pessimistic lock from a rollback", () => {
   const response = { lockTtl: 0n, commitVersion: 0n, action: Action.NoAction };
   const states = [
     decodeTxnStatus({ ...response, lockTtl: 5n }),
@@ -234,7 +234,7 @@ test("[T-34] [TXN-171] groupLocks() expands shared locks and groups locks that s
   assert.equal(groups[0]?.first.lockTtl, 9_000n);
 });
 
-test("[T-13] keysOfAsyncCommit() lists the primary once", () => {
-  const keys = keysOfAsyncCommit(bytes("p"), [bytes("a"), bytes("p"), bytes("b")]);
+test("[T-13] asyncCommitKeys() lists the primary once", () => {
+  const keys = asyncCommitKeys(bytes("p"), [bytes("a"), bytes("p"), bytes("b")]);
   assert.deepEqual(keys.map(text), ["p", "a", "b"]);
 });

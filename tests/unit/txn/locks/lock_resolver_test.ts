@@ -251,7 +251,7 @@ test("[TXN-164] [T-69] background lock resolution continues after the reader abo
   assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
-test("[TXN-170] outcomeOf() waits for a live transaction and rolls back one without a primary record", async () => {
+test("[TXN-170] getOutcome() waits for a live transaction and rolls back one without a primary record", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p"], { startTs, ttlMs: 1_000n });

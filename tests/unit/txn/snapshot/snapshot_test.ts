@@ -166,7 +166,7 @@ test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails 
   );
 });
 
-test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
+test("[TXN-012] [T-55] SafePointCache.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
   await using fixture = await SnapshotFixture.start();
   const oldSnapshot = await fixture.snapshot();
   await fixture.put("a");

@@ -63,12 +63,12 @@ class Fixture {
     return new Operation("test", { deadline, environment: this.environment, observer: this.observe });
   }
 
-  ago(ms: number): Promise<Timestamp> {
-    return this.clock.run(this.staleTsProvider.ago(ms, this.operation()));
+  tsAgo(ms: number): Promise<Timestamp> {
+    return this.clock.run(this.staleTsProvider.tsAgo(ms, this.operation()));
   }
 
-  newest(ms: number, labels = NO_LABELS): Promise<Timestamp> {
-    return this.clock.run(this.staleTsProvider.newest(ms, labels, this.operation()));
+  boundedTs(ms: number, labels = NO_LABELS): Promise<Timestamp> {
+    return this.clock.run(this.staleTsProvider.boundedTs(ms, labels, this.operation()));
   }
 
   minimum(labels = NO_LABELS): Promise<bigint> {
@@ -83,57 +83,57 @@ function store(id: bigint, zone?: string): SafeTsStore {
 /** Returns the timestamp `ms` after the clock's start. */
 const at = (ms: number): bigint => timestampOf(BigInt(1_000_000 + ms), 0n);
 
-test("[TXN-009] [ORA-007] ago() extrapolates from one cached timestamp", async () => {
+test("[TXN-009] [ORA-007] tsAgo() extrapolates from one cached timestamp", async () => {
   const fixture = new Fixture();
-  assert.equal(await fixture.ago(5_000), at(-5_000));
+  assert.equal(await fixture.tsAgo(5_000), at(-5_000));
   await fixture.clock.advance(2_000);
-  assert.equal(await fixture.ago(5_000), at(-3_000));
-  assert.equal(await fixture.ago(4_000), at(-2_000));
+  assert.equal(await fixture.tsAgo(5_000), at(-3_000));
+  assert.equal(await fixture.tsAgo(4_000), at(-2_000));
   assert.equal(fixture.requests, 1);
 });
 
-test("[TXN-009] [TXN-008] [ORA-007] [ORA-008] ago() refreshes its cached timestamp in the background, and waits for the refresh if the timestamp is too old", async () => {
+test("[TXN-009] [TXN-008] [ORA-007] [ORA-008] tsAgo() refreshes its cached timestamp in the background, and waits for the refresh if the timestamp is too old", async () => {
   const fixture = new Fixture();
-  await fixture.ago(5_000);
+  await fixture.tsAgo(5_000);
   await fixture.clock.advance(2_501);
   // The cached timestamp is older than half the staleness, so it is still used but triggers a refresh.
-  assert.equal(await fixture.ago(5_000), at(-2_499));
+  assert.equal(await fixture.tsAgo(5_000), at(-2_499));
   await fixture.clock.advance(0);
   assert.equal(fixture.requests, 2);
   await fixture.clock.advance(5_001);
-  assert.equal(await fixture.ago(5_000), at(2_502));
+  assert.equal(await fixture.tsAgo(5_000), at(2_502));
   assert.equal(fixture.requests, 3);
   // A smaller staleness needs a fresher timestamp.
   await fixture.clock.advance(600);
-  assert.equal(await fixture.ago(500), at(7_602));
+  assert.equal(await fixture.tsAgo(500), at(7_602));
   assert.equal(fixture.requests, 4);
 });
 
-test("[TXN-009] ago() never exceeds the last TSO timestamp, even if PD responds slowly", async () => {
+test("[TXN-009] tsAgo() never exceeds the last TSO timestamp, even if PD responds slowly", async () => {
   const fixture = new Fixture();
   fixture.pdDelayMs = 900;
-  const ago = await fixture.ago(100);
+  const ago = await fixture.tsAgo(100);
   assert.ok(ago <= (fixture.lockClock.last?.ts ?? 0n), "the TSO latency exceeded the staleness");
   assert.equal(ago, timestampOf(1_000_000n, 7n));
   assert.equal(logicalOf(ago), 7);
 });
 
-test("[TXN-009] while PD is unreachable, ago() uses the last timestamp until its age exceeds the staleness", async () => {
+test("[TXN-009] while PD is unreachable, tsAgo() uses the last timestamp until its age exceeds the staleness", async () => {
   const fixture = new Fixture();
-  await fixture.ago(5_000);
+  await fixture.tsAgo(5_000);
   fixture.pdFails = true;
   await fixture.clock.advance(4_000);
-  assert.equal(physicalMsOf(await fixture.ago(5_000)), 999_000);
+  assert.equal(physicalMsOf(await fixture.tsAgo(5_000)), 999_000);
   await fixture.clock.advance(500);
   assert.deepEqual(fixture.events.map(({ type }) => type), ["warning"]);
   await fixture.clock.advance(600);
-  await assert.rejects(fixture.ago(5_000), hasKind("connection"));
+  await assert.rejects(fixture.tsAgo(5_000), hasKind("connection"));
 });
 
-test("[TXN-009] [ORA-007] ago() rejects a staleness that reaches back to the epoch", async () => {
+test("[TXN-009] [ORA-007] tsAgo() rejects a staleness that reaches back to the epoch", async () => {
   const fixture = new Fixture();
-  await assert.rejects(fixture.ago(1_000_000), RangeError);
-  assert.equal(await fixture.ago(999_999), timestampOf(1n, 0n));
+  await assert.rejects(fixture.tsAgo(1_000_000), RangeError);
+  assert.equal(await fixture.tsAgo(999_999), timestampOf(1n, 0n));
 });
 
 test("[ORA-004] [ORA-005] the last timestamp never decreases if responses are reordered", async () => {
@@ -227,17 +227,17 @@ test("[TXN-011] a closed client polls no store", async () => {
   assert.equal(fixture.storeCalls.length, 0);
 });
 
-test("[TXN-011] [TXN-151] newest() clamps the minimum safe timestamp between the staleness bound and now", async () => {
+test("[TXN-011] [TXN-151] boundedTs() clamps the minimum safe timestamp between the staleness bound and now", async () => {
   const fixture = new Fixture();
   fixture.respond = () => at(-1_500);
-  assert.equal(await fixture.newest(5_000), at(-1_500));
+  assert.equal(await fixture.boundedTs(5_000), at(-1_500));
   fixture.respond = () => at(-60_000);
   const other = new Fixture();
   other.respond = () => at(-60_000);
-  assert.equal(await other.newest(5_000), at(-5_000));
+  assert.equal(await other.boundedTs(5_000), at(-5_000));
   const futureFixture = new Fixture();
   futureFixture.respond = () => at(60_000);
-  assert.equal(await futureFixture.newest(5_000), timestampOf(1_000_000n, 7n));
+  assert.equal(await futureFixture.boundedTs(5_000), timestampOf(1_000_000n, 7n));
   const unreportedFixture = new Fixture();
-  assert.equal(await unreportedFixture.newest(5_000), at(-5_000));
+  assert.equal(await unreportedFixture.boundedTs(5_000), at(-5_000));
 });
