@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { InputError } from "../../cli/formats/input.ts";
 import { fetchServerEntries } from "../../cli/commands/import_kv.ts";
 
-test("entriesOfServer() rejects a server that does not implement KV Connect", async () => {
+test("fetchServerEntries() rejects a server that does not implement KV Connect", async () => {
   const bodies = ["<html>", "{}", '{"endpoints":[]}'];
   const server = createServer((_, response) => response.end(bodies.pop()));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));

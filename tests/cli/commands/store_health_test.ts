@@ -66,7 +66,7 @@ test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat 
   );
 });
 
-test("reserveBytesOf() reads storage.reserve-space, and returns undefined for another response", async () => {
+test("fetchReserveBytes() reads storage.reserve-space, and returns undefined for another response", async () => {
   const bodies = [
     '{"storage":{"reserve-space":"5GiB"}}',
     '{"storage":{"reserve-space":"0KiB"}}',
