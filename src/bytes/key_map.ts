@@ -2,7 +2,7 @@
 
 import { toJsonValue } from "./json_form.ts";
 import { KeyTable } from "./key_table.ts";
-import { nonPretenuredArray } from "./young_array.ts";
+import { nonPretenuredArray } from "./pretenure.ts";
 import { type KeyInput, toBytes } from "./utf8.ts";
 
 /**

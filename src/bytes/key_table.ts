@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { equalBytes } from "./compare.ts";
-import { nonPretenuredArray } from "./young_array.ts";
+import { nonPretenuredArray } from "./pretenure.ts";
 import { type KeyInput, toBytes, utf8Encode } from "./utf8.ts";
 
 /**

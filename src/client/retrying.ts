@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Sleeper } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/sleeper.ts";
 import { type ErrorKind, kindOf } from "../errors.ts";
 import { getInternals } from "./internals.ts";
 

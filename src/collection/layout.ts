@@ -13,7 +13,7 @@ import { structured } from "../codec/structured.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
 import { prefixOfView } from "../plan/typed_reader.ts";
-import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
+import { maxKeyBytesOf } from "../txn/transaction/composite_call.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
 
 /** The codec for the part of an index key after the index's prefix. */

@@ -7,7 +7,7 @@ import { toRange } from "../bytes/key_range.ts";
 import { createScanContext } from "../plan/scan.ts";
 import { checkScanOptions } from "../plan/scan_options.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { getViewInternals, type ViewInternals } from "../txn/transaction/composed_call.ts";
+import { getViewInternals, type ViewInternals } from "../txn/transaction/composite_call.ts";
 import type { Entry } from "../types.ts";
 
 /**

@@ -11,7 +11,7 @@ import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
-import { runComposite } from "../txn/transaction/composed_call.ts";
+import { runComposite } from "../txn/transaction/composite_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { type IndexKeyCodec, type IndexSpec, type Layout, toTuple, TUPLE } from "./layout.ts";
 import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";

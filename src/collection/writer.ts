@@ -8,7 +8,7 @@ import type { Changed } from "../codec/counter.ts";
 import { KeyExistsError, TikvError } from "../errors.ts";
 import { checkCallOptions, optionNames } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
-import { getViewInternals, runComposite } from "../txn/transaction/composed_call.ts";
+import { getViewInternals, runComposite } from "../txn/transaction/composite_call.ts";
 import { IndexUpdate, type RecordWrite } from "./index_update.ts";
 import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";

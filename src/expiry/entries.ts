@@ -11,7 +11,7 @@ import { CALL_OPTION_NAMES, checkNames, checkNumber, optionNames } from "../conf
 import { prefixOfView, TypedReader } from "../plan/typed_reader.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { getViewInternals } from "../txn/transaction/composed_call.ts";
+import { getViewInternals } from "../txn/transaction/composite_call.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
 import {
   decodeExpiring,

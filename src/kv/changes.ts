@@ -4,7 +4,7 @@
 import { getInternals } from "../client/internals.ts";
 import { decodeExpiring } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
-import { Sleeper } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/sleeper.ts";
 import { type KvRow, ROW_CODEC } from "./row.ts";
 import type { KvStore } from "./store.ts";
 import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";

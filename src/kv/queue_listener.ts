@@ -8,7 +8,7 @@
 import type { Clock } from "../async/time/clock.ts";
 import { type ClientInternals, getInternals } from "../client/internals.ts";
 import { physicalMsOf } from "../types.ts";
-import { Sleeper } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/sleeper.ts";
 import { type Lease, LEASE_MS, type LeaseAction, type PollResult } from "./queue.ts";
 import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";
 import { runFeed } from "./changes.ts";

@@ -14,7 +14,7 @@ import type { ByteSource, PageOpener, ReadNames, ReadValue } from "../plan/typed
 import type { Reads } from "../txn/serializable/read_set.ts";
 import { validate } from "../txn/serializable/validation.ts";
 import type { Reader } from "../txn/snapshot/reader.ts";
-import { getViewInternals } from "../txn/transaction/composed_call.ts";
+import { getViewInternals } from "../txn/transaction/composite_call.ts";
 import type { TransactionCore } from "../txn/transaction/core.ts";
 import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts";
 import type { CallOptions, Entry, Timestamp } from "../types.ts";

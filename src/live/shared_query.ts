@@ -5,7 +5,7 @@
 
 import { onAborted } from "../async/sync/abort.ts";
 import type { Clock } from "../async/time/clock.ts";
-import { Sleeper } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/sleeper.ts";
 import { attachToJson } from "../bytes/json_form.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { ItemSource } from "../changes/lazy_iterator.ts";

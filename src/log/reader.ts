@@ -2,7 +2,7 @@
 // An entry's key starts with the maximum commit timestamp of its transaction (see `versionstampWrites()`). No
 // entry with a position up to a snapshot's timestamp can therefore commit after that snapshot.
 
-import { Sleeper } from "../async/time/pause.ts";
+import { Sleeper } from "../async/time/sleeper.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { hex, parseHex } from "../bytes/hex.ts";
 import { attachToJson } from "../bytes/json_form.ts";

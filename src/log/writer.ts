@@ -7,9 +7,9 @@ import type { Codec } from "../codec/codec.ts";
 import { kindOf, TikvError, TxnAbortedError } from "../errors.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
 import { VERSIONSTAMP_BYTES } from "../txn/buffer/undo_log.ts";
-import type { TxnContext } from "../txn/identity.ts";
+import type { TxnContext } from "../txn/context.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { GET_INTERNALS, type ViewInternals } from "../txn/transaction/composed_call.ts";
+import { GET_INTERNALS, type ViewInternals } from "../txn/transaction/composite_call.ts";
 import { physicalMsOf, timestampOf } from "../types.ts";
 import {
   decodeHeader,

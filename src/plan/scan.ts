@@ -5,7 +5,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
-import { NO_PRETENURE } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";

@@ -4,7 +4,7 @@ import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { contains, intersect, keyAfter, type KeyRange } from "../bytes/key_range.ts";
-import { NO_PRETENURE } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { Coding, KeyIn, ViewRange } from "../codec/coding.ts";
 import { type CursorScope, decodeCursor } from "./cursor.ts";

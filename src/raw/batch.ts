@@ -4,7 +4,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { type KeyInput, toBytes } from "../bytes/utf8.ts";
-import { NO_PRETENURE } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { sendItems } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { type RawScope, writeCommandsOf } from "./scope.ts";

@@ -2,7 +2,7 @@
 
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
-import { type BackgroundTask, invokeCallback, type TxnContext } from "./identity.ts";
+import { type BackgroundTask, invokeCallback, type TxnContext } from "./context.ts";
 
 export interface BackgroundTaskOptions {
   readonly kind: BackgroundTask["kind"];

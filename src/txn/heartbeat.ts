@@ -9,7 +9,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { physicalMsOf } from "../types.ts";
 import { TxnAbortedError } from "../errors.ts";
-import type { TxnContext } from "./identity.ts";
+import type { TxnContext } from "./context.ts";
 import { toWriteError } from "./locks/write_error.ts";
 
 /**

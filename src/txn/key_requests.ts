@@ -8,7 +8,7 @@ import { LazyBatcher, type LazyBatcherOptions } from "../plan/dispatch.ts";
 import { batchByBytes, type ItemsShard, runShards, type ShardHandler, shardItems } from "../plan/shard.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./commit/limits.ts";
-import type { TxnContext } from "./identity.ts";
+import type { TxnContext } from "./context.ts";
 
 export type KeysBatch = ItemsShard<Uint8Array>;
 

@@ -46,7 +46,7 @@ import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
 export type { TransactionOptions } from "./transactions.ts";
 export type { BeginOptions, CommitInfo, CommitWaitOptions, PlannedWrite } from "./transaction/options.ts";
 export type { PipelinedOptions } from "./pipelined/options.ts";
-export type { BackgroundTask } from "./identity.ts";
+export type { BackgroundTask } from "./context.ts";
 export type { ContextOptions } from "./context_options.ts";
 export type { CommitLag, CommitPath } from "./commit/run.ts";
 export type { Locks, ResolvedLocks, ResolveLocksOptions, ScanLocksOptions } from "./locks/client_locks.ts";

@@ -5,7 +5,7 @@ import { clampBackoffMs, nextBackoffMs } from "../async/operation/backoff.ts";
 import { markThrownByCaller } from "../async/operation/caller_frames.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
-import { NO_PRETENURE } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
 import { sentinelKeyOf } from "./serializable/range_queue.ts";
 

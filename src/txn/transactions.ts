@@ -3,7 +3,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import { Instant } from "../async/time/clock.ts";
-import { NO_PRETENURE } from "../bytes/young_array.ts";
+import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import type { WriteOutcome } from "../errors.ts";
 import {
@@ -15,9 +15,9 @@ import {
 } from "./transaction/options.ts";
 import { ContentionManager } from "./contention/contention_manager.ts";
 import { KeyQueue } from "./contention/key_queue.ts";
-import { type TxnContext } from "./identity.ts";
+import { type TxnContext } from "./context.ts";
 import { MinCommitTs } from "./commit/limits.ts";
-import { instrumentLockResolver, instrumentSession, measureStep } from "./transaction/measured.ts";
+import { instrumentLockResolver, instrumentSession, measureStep } from "./transaction/instrument.ts";
 import type { PipelineFactory } from "./pipelined/source.ts";
 import { runTransaction } from "./retry.ts";
 import { txnSnapshotSettings } from "./snapshot/snapshot_options.ts";

@@ -16,7 +16,7 @@ import { Transactions } from "../../src/txn/transactions.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import type { PessimisticLockBody, PrewriteBody } from "../../src/rpc/commands/bodies.ts";
 import type { Transaction } from "../../src/txn/mod.ts";
-import type { TxnContext } from "../../src/txn/identity.ts";
+import type { TxnContext } from "../../src/txn/context.ts";
 import { Heartbeat } from "../../src/txn/heartbeat.ts";
 import { MinCommitTs } from "../../src/txn/commit/limits.ts";
 import { type HeldLock, PessimisticLocks } from "../../src/txn/pessimistic/pessimistic.ts";

@@ -3,7 +3,7 @@
 // when the next run is due, regardless of which client did the last one.
 
 import type { Environment } from "../../async/time/clock.ts";
-import { Sleeper } from "../../async/time/pause.ts";
+import { Sleeper } from "../../async/time/sleeper.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
 import type { Pd } from "../../pd/client.ts";

@@ -2,7 +2,7 @@
 // Flat storage of the write buffer: byte arenas, and one row of five 32-bit integers per entry.
 
 import { copyInto } from "../../bytes/concat.ts";
-import { nonPretenuredArray } from "../../bytes/young_array.ts";
+import { nonPretenuredArray } from "../../bytes/pretenure.ts";
 import type { KeyFlags } from "./key_flags.ts";
 
 /**

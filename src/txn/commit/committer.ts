@@ -43,7 +43,7 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import { startInBackground } from "../background.ts";
 import { type SendKeys, sendKeys, sendPrimary } from "../key_requests.ts";
-import { idempotentSender } from "../locks/lock_calls.ts";
+import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { toWriteError } from "../locks/write_error.ts";
 import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/pessimistic_rollback.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";

@@ -7,7 +7,7 @@ import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type TikvError, UndeterminedError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
-import { elapsedMsOf, type TxnContext } from "../identity.ts";
+import { elapsedMsOf, type TxnContext } from "../context.ts";
 import { COMMIT_LIMITS, type CommitLimits } from "./limits.ts";
 import { hasFlag, KEY_FLAG, type KeyFlags } from "../buffer/key_flags.ts";
 import type { PendingWrite } from "../buffer/buffer_store.ts";

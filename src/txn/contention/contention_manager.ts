@@ -18,7 +18,7 @@ import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { redactKey } from "../../bytes/redact.ts";
 import { type AnyTikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { BackgroundTask } from "../identity.ts";
+import type { BackgroundTask } from "../context.ts";
 import { type AttemptPlan, conflictKeysOf, retryReasonOf } from "../retry.ts";
 import { isSentinelConflict } from "../serializable/range_queue.ts";
 import type { TransactionCore } from "../transaction/core.ts";

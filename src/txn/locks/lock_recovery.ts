@@ -2,7 +2,7 @@
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../errors.ts";
-import type { LockRequestContext, LockRpcs } from "./lock_calls.ts";
+import type { LockRequestContext, LockRpcs } from "./lock_rpcs.ts";
 import type { FinalStatus } from "./txn_status.ts";
 
 /** The outcome of an async commit, or `sync` if it fell back to 2PC and the primary decides. */

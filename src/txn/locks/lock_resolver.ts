@@ -40,7 +40,7 @@ import type { Region } from "../../region/cache/region.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { Settings } from "../../config/settings.ts";
 import { MAX_TS, physicalMsOf, type Timestamp } from "../../types.ts";
-import { type LockRequestContext, LockRpcs, type ResolvedTxn, toStatusQuery } from "./lock_calls.ts";
+import { type LockRequestContext, LockRpcs, type ResolvedTxn, toStatusQuery } from "./lock_rpcs.ts";
 import { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { msUntilExpiry } from "./lock_decision.ts";

@@ -8,7 +8,7 @@ import { TikvError } from "../../errors.ts";
 import { runShards } from "../../plan/shard.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { isPessimisticLock, isPrimaryLock, type LockGroup } from "./lock.ts";
-import { type LockRpcs, type ResolvedRegions, type ResolvedTxn, toStatusQuery } from "./lock_calls.ts";
+import { type LockRpcs, type ResolvedRegions, type ResolvedTxn, toStatusQuery } from "./lock_rpcs.ts";
 import { MAX_TS } from "../../types.ts";
 import type { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";

@@ -5,7 +5,7 @@ import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { redactKey } from "../../bytes/redact.ts";
 import { LockWaitTimeoutError, type TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import { convertKeyError } from "./key_error.ts";
 import { formatOwner } from "./lock.ts";
 

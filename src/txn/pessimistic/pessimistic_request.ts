@@ -21,11 +21,11 @@ import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockResponse } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import { elapsedMsOf, type TxnContext } from "../identity.ts";
+import { elapsedMsOf, type TxnContext } from "../context.ts";
 import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, toWriteError } from "../locks/write_error.ts";
 import { expandSharedLock, formatOwner, type LockWaitHandle } from "../locks/lock.ts";
-import { idempotentSender } from "../locks/lock_calls.ts";
+import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
 export interface LockCallOptions {

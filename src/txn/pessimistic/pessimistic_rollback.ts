@@ -10,9 +10,9 @@ import { RpcError } from "../../rpc/grpc_status.ts";
 import { MAX_TS } from "../../types.ts";
 import { startInBackground } from "../background.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import { sendKeys } from "../key_requests.ts";
-import { idempotentSender } from "../locks/lock_calls.ts";
+import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { toWriteError } from "../locks/write_error.ts";
 import { lockedAt } from "./pessimistic_request.ts";
 

@@ -11,7 +11,7 @@ import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import type { LayerEntry } from "./layers.ts";
 import { countLocks } from "../locks/lock.ts";
 import { lockWaitError, toWriteError } from "../locks/write_error.ts";

@@ -14,7 +14,7 @@ import { startInBackground } from "../background.ts";
 import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitMutation } from "../commit/run.ts";
 import { Heartbeat } from "../heartbeat.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import { FlushedRanges, flushWrites, iterateMutations } from "./flush.ts";
 import { readFlushed } from "./flushed.ts";
 import type { PipelinedSettings } from "./options.ts";

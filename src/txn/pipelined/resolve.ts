@@ -9,8 +9,8 @@ import { sendToKey } from "../../plan/dispatch.ts";
 import { type RangeShard, runShards, shardRange } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import type { TxnContext } from "../identity.ts";
-import { idempotentSender } from "../locks/lock_calls.ts";
+import type { TxnContext } from "../context.ts";
+import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { toWriteError } from "../locks/write_error.ts";
 
 export interface FlushedLocks {

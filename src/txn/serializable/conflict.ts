@@ -4,7 +4,7 @@ import { redactKey } from "../../bytes/redact.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import { formatOwner } from "../locks/lock.ts";
 
 /** A read that is no longer valid, or cannot be validated. */

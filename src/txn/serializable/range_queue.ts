@@ -12,7 +12,7 @@ import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { WriteConflictError } from "../../errors.ts";
 import type { CommitMutation } from "../commit/run.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import { scanLocks } from "../locks/lock_scan.ts";
 import { readConflictError } from "./conflict.ts";
 import type { Reads } from "./read_set.ts";

@@ -23,7 +23,7 @@ import { createNestedScanContext } from "../../plan/scan.ts";
 import { runShards, shardRange } from "../../plan/shard.ts";
 import { SCAN_OPTIONS_SCHEMA } from "../../plan/scan_options.ts";
 import type { Entry, Timestamp } from "../../types.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import type { LockWaitLimit } from "../locks/resolve_pass.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { readConflictError } from "./conflict.ts";

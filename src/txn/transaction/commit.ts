@@ -3,7 +3,7 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { attachToJson } from "../../bytes/json_form.ts";
-import { NO_PRETENURE } from "../../bytes/young_array.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { kindOf } from "../../errors.ts";
 import { noopObserver } from "../../observe/events.ts";
 import { commitPipelined, commitTransaction } from "../commit/committer.ts";
@@ -11,12 +11,12 @@ import { type CommitMutation, CommitState, type CommitterOptions, type CommitWai
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
 import { createValidator, planCommit, type TxnCommitPlan } from "./plan.ts";
-import { invokeCallback } from "../identity.ts";
+import { invokeCallback } from "../context.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import type { CommitInfo } from "./options.ts";
 import type { SnapshotSource } from "./source.ts";
 import { KeySet } from "../../bytes/key_map.ts";
-import { measureStep } from "./measured.ts";
+import { measureStep } from "./instrument.ts";
 
 export interface CommitContext {
   readonly data: TransactionData;

@@ -7,7 +7,7 @@ import type { Settings } from "../../config/settings.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { CallOptions, Timestamp, TransactionIsolation } from "../../types.ts";
 import type { BufferLimits } from "../buffer/buffer_limits.ts";
-import type { BackgroundTask } from "../identity.ts";
+import type { BackgroundTask } from "../context.ts";
 import {
   type CheckedContext,
   CONTEXT_FIELDS,

@@ -9,7 +9,7 @@ import { copyBytes } from "../../bytes/concat.ts";
 import { keyExistsMessage, redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
-import { NO_PRETENURE } from "../../bytes/young_array.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import type { BufferEntry } from "../buffer/buffer_store.ts";
@@ -31,7 +31,7 @@ import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_req
 import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";
 import type { TransactionData } from "./data.ts";
 import { VERSIONSTAMP_BYTES } from "../buffer/undo_log.ts";
-import { measureStep } from "./measured.ts";
+import { measureStep } from "./instrument.ts";
 import { rangesWrittenTo } from "../serializable/range_queue.ts";
 import type { Reads, ReadSet } from "../serializable/read_set.ts";
 

@@ -7,7 +7,7 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import { runShards } from "../../plan/shard.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BufferView } from "../buffer/buffer_store.ts";
-import type { TxnContext } from "../identity.ts";
+import type { TxnContext } from "../context.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { KeyRead, ReadLog, ReadSet } from "../serializable/read_set.ts";
 import type { SnapshotSource } from "./source.ts";

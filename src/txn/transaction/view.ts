@@ -3,7 +3,7 @@
 import { isPromise } from "../../async/runtime.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { describeType, type KeyInput } from "../../bytes/utf8.ts";
-import { NO_PRETENURE } from "../../bytes/young_array.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
   type ByteKeys,
@@ -54,7 +54,7 @@ import {
   MAX_KEY_BYTES,
   RUN_COMPOSITE,
   type ViewInternals,
-} from "./composed_call.ts";
+} from "./composite_call.ts";
 
 /**
  * Creates the root view of a transaction. Every view references `handle`, so `handle` is garbage-collected

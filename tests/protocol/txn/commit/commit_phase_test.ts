@@ -8,7 +8,7 @@ import { CommitRole, KeyErrorSchema } from "../../../../gen/kvrpcpb_pb.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { RegionCache } from "../../../../src/region/cache/regions.ts";
 import type { CommitResponse } from "../../../../src/rpc/commands/bodies.ts";
-import type { BackgroundTask } from "../../../../src/txn/identity.ts";
+import type { BackgroundTask } from "../../../../src/txn/context.ts";
 import type { CommitInfo } from "../../../../src/txn/transaction/options.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { bytes } from "../../../helpers/fake_store.ts";

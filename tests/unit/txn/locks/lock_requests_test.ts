@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noopObserver } from "../../../../src/observe/events.ts";
 import { systemEnvironment } from "../../../../src/async/time/clock.ts";
-import { LockRpcs } from "../../../../src/txn/locks/lock_calls.ts";
+import { LockRpcs } from "../../../../src/txn/locks/lock_rpcs.ts";
 import { FakeRegions, operationOn } from "../../../helpers/fake_regions.ts";
 
 test("[TXN-163] [TXN-165] ResolveLock and CheckSecondaryLocks split many long keys into size-limited requests", async () => {

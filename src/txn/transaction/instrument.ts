@@ -7,7 +7,7 @@ import type { Region } from "../../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../../region/send.ts";
 import { sumTraffic } from "../../region/traffic.ts";
 import { type AttemptRecord, findAttemptRecord } from "../../rpc/attempt_record.ts";
-import type { WriteLockResolver } from "../identity.ts";
+import type { WriteLockResolver } from "../context.ts";
 import type { TransactionDetails, TransactionStep } from "./details.ts";
 import type { TxnSession } from "../session.ts";
 
