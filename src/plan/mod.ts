@@ -17,7 +17,7 @@
  *   .toRegionsOf({ prefix: "user/" }, ({ start, end }) => ({ ranges: [{ startKey: start, endKey: end }] }))
  *   .retryRegionErrors()
  *   .concurrency(16)
- *   .merge(0n, (total, reply) => total + reply.totalKvs)
+ *   .merge(0n, (total, response) => total + response.totalKvs)
  *   .run({ timeoutMs: 5_000 });
  * assert.equal(total, 2n);
  * await client.close();

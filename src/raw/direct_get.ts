@@ -45,22 +45,22 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
     try {
       const request = createGetRequest(scope, key);
       const region = routing.regions.peek(key);
-      const response = region && sender.sendToLeader(region, request, operation);
-      let reply: RawGetResponse | Stale = STALE;
-      if (region !== undefined && response !== undefined) {
+      const pending = region && sender.sendToLeader(region, request, operation);
+      let response: RawGetResponse | Stale = STALE;
+      if (region !== undefined && pending !== undefined) {
         let firstResponse: RawGetResponse | undefined;
         try {
-          firstResponse = await response;
+          firstResponse = await pending;
         } catch (error) {
-          reply = await sender.retry({ region, request, operation }, { error });
+          response = await sender.retry({ region, request, operation }, { error });
         }
         if (firstResponse !== undefined) {
           const attempt = { region, request, operation };
-          reply = sender.accept(attempt, firstResponse) ??
+          response = sender.accept(attempt, firstResponse) ??
             await sender.retry(attempt, { response: firstResponse });
         }
       }
-      value = valueOf(reply === STALE ? await sendToKey(routing, key, { request, operation }) : reply);
+      value = valueOf(response === STALE ? await sendToKey(routing, key, { request, operation }) : response);
     } catch (error) {
       throw withCallerFrames(operation.fail(error));
     }

@@ -61,7 +61,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     guardAgainstGoaway(session);
     const closedPromise = new Promise<void>((resolve) => void session.once("close", () => resolve()));
     sessions.set(session, closedPromise.then(() => void sessions.delete(session)));
-    // close() sends GOAWAY, even in reply to the peer's, which crashes Deno 2.9.6 if streams are open. The
+    // close() sends GOAWAY, even in response to the peer's, which crashes Deno 2.9.6 if streams are open. The
     // session ends with its socket instead.
     session.close = () => {};
   });

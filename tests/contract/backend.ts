@@ -84,7 +84,7 @@ export interface ClusterControl {
 
 export type FaultName =
   | "drop-request"
-  | "drop-reply"
+  | "drop-response"
   | "cut"
   | "cut-executed"
   | "epoch-not-match"

@@ -130,7 +130,7 @@ function createClusterControl(cluster: Playground): ClusterControl {
 
 const FAULTS: Readonly<Record<FaultName, ReturnType<typeof fault.dropResponse>>> = {
   "drop-request": fault.dropRequest(),
-  "drop-reply": fault.dropResponse(),
+  "drop-response": fault.dropResponse(),
   "cut": fault.resetConnection(),
   "cut-executed": fault.resetConnection({ isExecuted: true }),
   "epoch-not-match": fault.epochNotMatch(),

@@ -92,7 +92,7 @@ export function rawFaultsSuite(backend: Backend): void {
     await raw.get("k");
     const reason = new Error("the caller went away");
     const stop = new AbortController();
-    control.fail("RawPut", "drop-reply", { times: 1 });
+    control.fail("RawPut", "drop-response", { times: 1 });
     const before = control.calls("RawPut");
     const pending = raw.put("k", "v", { signal: stop.signal });
     await until(() => control.calls("RawPut") > before, "the request arrives");
@@ -112,14 +112,14 @@ export function rawFaultsSuite(backend: Backend): void {
     async ({ client, prefix, control }) => {
       const raw = client.raw.sub(prefix);
       await raw.get("k");
-      control.fail("RawGet", "drop-reply", { times: 1 });
+      control.fail("RawGet", "drop-response", { times: 1 });
       const error = await rejectsKind(raw.get("k", { timeoutMs: 30 }), "timeout");
       assert.equal(error.context.operation, "raw.get");
-      control.fail("RawPut", "drop-reply", { times: 1 });
+      control.fail("RawPut", "drop-response", { times: 1 });
       await rejectsKind(raw.put("k", "v", { timeoutMs: 30 }), "undetermined");
-      control.fail("RawBatchPut", "drop-reply", { times: 1 });
+      control.fail("RawBatchPut", "drop-response", { times: 1 });
       await rejectsKind(raw.batchPut([["k", "v"]], { timeoutMs: 30 }), "undetermined");
-      control.fail("RawPut", "drop-reply", { times: 1 });
+      control.fail("RawPut", "drop-response", { times: 1 });
       await rejectsKind(raw.with({ timeoutMs: 30 }).put("k", "v"), "undetermined");
       await assertUsable(raw);
     },

@@ -17,7 +17,7 @@ type Method = DescMethodUnary;
 type Rejection =
   | { readonly grpc: number; readonly text: RegExp }
   | { readonly type: number; readonly text: RegExp }
-  | { readonly reply: Record<string, unknown> };
+  | { readonly response: Record<string, unknown> };
 
 interface Row {
   readonly description: string;
@@ -47,19 +47,19 @@ const ROWS: readonly Row[] = [
     description: "GetRegionByID for an unknown region, with an empty response",
     method: pd.getRegionByID,
     request: { regionId: UNKNOWN_ID },
-    expected: { reply: { region: undefined, leader: undefined } },
+    expected: { response: { region: undefined, leader: undefined } },
   },
   {
     description: "GetPrevRegion for the first region, with an empty response",
     method: pd.getPrevRegion,
     request: { regionKey: EMPTY },
-    expected: { reply: { region: undefined, leader: undefined } },
+    expected: { response: { region: undefined, leader: undefined } },
   },
   {
     description: "SplitRegions without keys",
     method: pd.splitRegions,
     request: { splitKeys: [] },
-    expected: { reply: { finishedPercentage: 0n, regionsId: [] } },
+    expected: { response: { finishedPercentage: 0n, regionsId: [] } },
   },
   {
     description: "SplitAndScatterRegions without keys",
@@ -188,7 +188,7 @@ const ROWS: readonly Row[] = [
     method: pd.loadGlobalConfig,
     request: { names: ["nowhere"], configPath: "/global/config/strictness" },
     expected: {
-      reply: {
+      response: {
         revision: 0n,
         items: [{
           $typeName: "pdpb.GlobalConfigItem",
@@ -300,12 +300,14 @@ export function strictnessPdSuite(backend: Backend): void {
         if ("grpc" in expected) {
           return await assert.rejects(pending, hasCode(expected.grpc, expected.text, description));
         }
-        const reply = await pending as unknown as Record<string, unknown>;
-        if ("reply" in expected) {
-          const actual = Object.fromEntries(Object.keys(expected.reply).map((name) => [name, reply[name]]));
-          return assert.deepEqual(actual, expected.reply);
+        const response = await pending as unknown as Record<string, unknown>;
+        if ("response" in expected) {
+          const actual = Object.fromEntries(
+            Object.keys(expected.response).map((name) => [name, response[name]]),
+          );
+          return assert.deepEqual(actual, expected.response);
         }
-        const { error } = reply["header"] as { error?: { type: number; message: string } };
+        const { error } = response["header"] as { error?: { type: number; message: string } };
         assert.equal(error?.type, expected.type);
         assert.match(error?.message ?? "", expected.text);
       });

@@ -306,7 +306,7 @@ export function txnFaultsSuite(backend: Backend): void {
         await write(fixture, OLD);
         await untilUnlocked(fixture);
         const client = await fixture.connect({ interceptors: [withLockTtl(1)] });
-        for (const variant of ["drop-request", "drop-reply"] as const) {
+        for (const variant of ["drop-request", "drop-response"] as const) {
           const { control } = fixture;
           control.fail(method, variant, { times: 1, skip });
           const before = control.calls(method);
@@ -316,7 +316,7 @@ export function txnFaultsSuite(backend: Backend): void {
           for (const [key, value] of Object.entries(NEW)) txn.sub(fixture.prefix).put(key, value);
           const commitPromise = rejectsKind(txn.commit({ signal: stop.signal }), "undetermined");
           await until(() => control.calls(method) > before + skip, "the request arrives");
-          if (variant === "drop-reply") {
+          if (variant === "drop-response") {
             const locks = { "1pc": 0, "async": 3, "2pc": 2 }[commit];
             await until(async () => (await lockedKeys(fixture)).length === locks, "the request is executed");
           }
@@ -329,7 +329,7 @@ export function txnFaultsSuite(backend: Backend): void {
           assert.equal(error.retry, "never");
           assert.equal(txn.state, "undetermined");
           const outcome = await error.resolve({ timeoutMs: 20_000 });
-          const isApplied = variant === "drop-reply";
+          const isApplied = variant === "drop-response";
           assert.equal(outcome.state, isApplied ? "committed" : "rolled-back");
           assert.deepEqual(await scanAll(fixture), isApplied ? NEW : OLD);
           if (outcome.state === "committed") assert.ok(outcome.commitTs > txn.startTs);

@@ -358,13 +358,13 @@ test("an oversized response fails with too-large, and the connection stays usabl
           transport.unary(store(listener.address), "/test/Echo", new Uint8Array(11), callOptions),
         );
         assert.equal((await perCallLimitError).kind, "too-large");
-        const maxSizeReply = await transport.unary(
+        const maxSizeResponse = await transport.unary(
           store(listener.address),
           "/test/Echo",
           new Uint8Array(1000),
           wireOptions(),
         );
-        assert.equal(maxSizeReply.message.length, 1000);
+        assert.equal(maxSizeResponse.message.length, 1000);
         assert.equal(transport.stats().sockets, 1);
       }),
   );

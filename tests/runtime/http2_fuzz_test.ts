@@ -42,7 +42,7 @@ function samplesOf(streamId: number): Uint8Array[] {
 const skip = versions["bun"] === undefined ? false : "Bun crashes on an unhandled internal stream error";
 
 test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, skip }, async () => {
-  const counts = { replies: 0, errors: 0 };
+  const counts = { responses: 0, errors: 0 };
   const isDefaultSeeds = await forEachSeed(1, async (seed) => {
     const random = new SeededRandom(seed);
     const responded = new Set<PeerConnection>();
@@ -59,7 +59,7 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
       await withTransport({}, async (transport) => {
         try {
           await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), wireOptions());
-          counts.replies++;
+          counts.responses++;
         } catch (error) {
           assert.ok(TikvError.is(error), `response ${i} of seed ${seed}: ${String(error)}`);
           assert.notEqual(error.kind, "timeout", `response ${i} of seed ${seed} has left the call open`);
@@ -70,5 +70,5 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
     assert.ok(responded.size >= RESPONSES);
   });
   console.log(`HTTP/2 peer: ${JSON.stringify(counts)}`);
-  if (isDefaultSeeds) assert.ok(counts.replies > 0 && counts.errors > 20);
+  if (isDefaultSeeds) assert.ok(counts.responses > 0 && counts.errors > 20);
 });

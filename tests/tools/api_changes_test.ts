@@ -23,10 +23,10 @@ test("breakingChanges() lists each incompatible change by its API path", async (
     export interface GoneType { readonly a: string }
     export declare class NowType { x: number }
     export interface PutOptions { readonly ttl?: number; readonly mode?: "a" | "b"; readonly old?: string }
-    export interface Reply { readonly value: string; readonly count: number; readonly items: readonly string[] }
+    export interface Result { readonly value: string; readonly count: number; readonly items: readonly string[] }
     export interface View<K> {
-      get(key: string, options?: PutOptions): Promise<Reply>;
-      each(body: (reply: Reply, index: number) => void): void;
+      get(key: string, options?: PutOptions): Promise<Result>;
+      each(body: (result: Result, index: number) => void): void;
       removed(): void;
     }
     export declare function open(address: string | readonly string[], name?: string): View<string>;
@@ -37,10 +37,10 @@ test("breakingChanges() lists each incompatible change by its API path", async (
     `
     export interface NowType { x: number }
     export interface PutOptions { readonly ttl: number; readonly mode?: "a"; readonly fresh: string }
-    export interface Reply { readonly value?: string; readonly count: bigint; readonly items: readonly number[] }
+    export interface Result { readonly value?: string; readonly count: bigint; readonly items: readonly number[] }
     export interface View<K, V> {
-      get(key: string, options: PutOptions): Promise<Reply>;
-      each(body: (reply: Reply) => void): void;
+      get(key: string, options: PutOptions): Promise<Result>;
+      each(body: (result: Result) => void): void;
     }
     export declare function open(address: string, name: string): View<string, string>;
     export declare function find(key: string): string | undefined;
@@ -53,9 +53,9 @@ test("breakingChanges() lists each incompatible change by its API path", async (
     'PutOptions.mode no longer takes "b"',
     "PutOptions.old is gone",
     "PutOptions.ttl is required",
-    "Reply.count was number, and is bigint",
-    "Reply.items was string, and is number",
-    "Reply.value may be absent",
+    "Result.count was number, and is bigint",
+    "Result.items was string, and is number",
+    "Result.value may be absent",
     "View has other type parameters",
     "View.each(body)() has 1 parameters, and not 2",
     "View.get() needs 2 arguments, and not 1",
@@ -78,8 +78,8 @@ test("breakingChanges() ignores additive changes", async () => {
     export type Kind = "timeout" | "closed";
     export type Event = { readonly type: "rpc"; readonly ms: number } | { readonly type: "retry" };
     export interface Options { readonly a?: number; readonly observe?: (event: Event) => void }
-    export interface Reply { readonly value: string | undefined; readonly kind: Kind }
-    export interface Outer<K = string> { get(key: K): Promise<Reply>; sub<K2 = K>(prefix: string): Outer<K2> }
+    export interface Result { readonly value: string | undefined; readonly kind: Kind }
+    export interface Outer<K = string> { get(key: K): Promise<Result>; sub<K2 = K>(prefix: string): Outer<K2> }
     export declare function open(options?: Options): Outer;
     export declare class Box<V> { constructor(); get size(): number; get sum(): Sum; set(key: string, value: V): this }
     export interface Sum { readonly a: number }
@@ -93,9 +93,9 @@ test("breakingChanges() ignores additive changes", async () => {
       | { readonly type: "store" };
     export interface More { readonly b?: string }
     export interface Options extends More { readonly a?: number | string; readonly observe?: (event: Event) => void }
-    export interface Reply { readonly value: string; readonly kind: Kind; readonly more: number }
+    export interface Result { readonly value: string; readonly kind: Kind; readonly more: number }
     export interface Outer<K = string, V = string> {
-      get(key: K | Uint8Array, options?: Options): Promise<Reply>;
+      get(key: K | Uint8Array, options?: Options): Promise<Result>;
       sub<K2 = K, V2 = V>(prefix: string | Uint8Array): Outer<K2, V2>;
       put(key: K, value: V): Promise<void>;
     }

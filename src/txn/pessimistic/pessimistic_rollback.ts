@@ -169,20 +169,20 @@ export class AbandonedLockRequests {
 
   async #awaitResponse(
     { keys, forUpdateTs }: AbandonedRequest,
-    response: Promise<PessimisticLockResponse>,
+    pending: Promise<PessimisticLockResponse>,
     operation: Operation,
   ): Promise<void> {
     let ts: bigint | undefined;
     try {
       // Stop waiting when the client closes; the request then counts as having no response.
       const { deadline } = operation;
-      const reply = await deadline.withSignal(this.#txn.session.closing).race(
-        response,
+      const response = await deadline.withSignal(this.#txn.session.closing).race(
+        pending,
         "wait for a pending response",
       );
       // A region error can also follow a Raft proposal, so the lock may exist.
-      if (reply.regionError !== undefined) throw reply.regionError;
-      ts = lockedAt(reply, forUpdateTs);
+      if (response.regionError !== undefined) throw response.regionError;
+      ts = lockedAt(response, forUpdateTs);
     } catch (error) {
       if (error instanceof RpcError && !error.isMaybeExecuted) return;
       this.#markResponseLost(keys);

@@ -125,14 +125,14 @@ test("[TXN-187] flashback() succeeds despite lost responses, leader transfers an
   // Makes the client's region cache stale.
   await cluster.split("r/11");
   await cluster.split("r/81");
-  const dropReplyRules = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
+  const dropRules = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
     cluster.faults.add({ method, skip: 1, times: 2 }, fault.dropResponse())
   );
   const onProgress = (): void => {
     for (const key of ["r/1", "r/4", "r/8"]) void cluster.transferLeader(key);
   };
   await run(client.ranges.flashback(RANGE, { to, concurrency: 2, onProgress }));
-  assert.deepEqual(dropReplyRules.map(({ hits }) => hits), [2, 2]);
+  assert.deepEqual(dropRules.map(({ hits }) => hits), [2, 2]);
   assert.equal(await fixture.read(), RESTORED);
 });
 
@@ -140,12 +140,12 @@ test("[TXN-187] a flashback request retried after a lost response does not overw
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
   const to = await seedVersions(fixture);
-  const dropReplyRules = cluster.faults.add(
+  const dropRule = cluster.faults.add(
     { method: "KvFlashbackToVersion", times: 1 },
     fault.dropResponse(),
   );
   const flashback = client.ranges.flashback(RANGE, { to, concurrency: 1 });
-  while (dropReplyRules.hits === 0) await run(client.pd.timestamp());
+  while (dropRule.hits === 0) await run(client.pd.timestamp());
   // This key sorts before all restored keys, so the store's idempotency check misses the earlier flashback.
   await put({ "r/0": "later" });
   await run(flashback);
@@ -305,11 +305,11 @@ test("[TXN-187] a commit is undetermined, not failed, if its response is lost an
   await using fixture = await setUp();
   const { client, cluster, run, put } = fixture;
   const to = await seedVersions(fixture);
-  const dropReplyRules = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropResponse());
+  const dropRule = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropResponse());
   const delayRule = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
   const commit = client.transaction((txn) => txn.put("r/1", "3"), { commit: "2pc" });
   const outcome = commit.then(() => undefined, (error) => error);
-  while (dropReplyRules.hits === 0) await run(client.pd.timestamp());
+  while (dropRule.hits === 0) await run(client.pd.timestamp());
   const flashback = client.ranges.flashback(RANGE, { to });
   const error = await run(outcome);
   assert.ok(error instanceof UndeterminedError, String(error));

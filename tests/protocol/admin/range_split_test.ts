@@ -80,9 +80,9 @@ test("[TXN-185] split() retries after a lost response until every split key is a
   await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   await fill(fixture, numberedKeys("k/", 10));
-  const dropReplyRule = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropResponse());
+  const dropRule = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropResponse());
   const { boundaries } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
-  assert.equal(dropReplyRule.hits, 1);
+  assert.equal(dropRule.hits, 1);
   assert.deepEqual(await startKeys(fixture), ["", ...boundaries.map(utf8Decode)]);
 });
 

@@ -112,7 +112,7 @@ test("a transaction or scan started before close() can send further requests whi
 test("close() waits for a load() with a slow source, and for resolve() of an undetermined commit", async () => {
   await using fixture = await start();
   const { clock, cluster, client } = fixture;
-  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
+  const dropRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
   const undeterminedCommit = client.transaction((txn) => txn.put("a", "1"), {
     commit: "1pc",
     timeoutMs: 500,
@@ -120,7 +120,7 @@ test("close() waits for a load() with a slow source, and for resolve() of an und
   const status = undeterminedCommit.then(
     () => assert.fail("expected an undetermined commit"),
     async (error: unknown) => {
-      dropReplyRule.remove();
+      dropRule.remove();
       if (!(error instanceof UndeterminedError)) throw error;
       return (await error.resolve?.())?.state;
     },

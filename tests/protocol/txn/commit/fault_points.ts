@@ -63,7 +63,7 @@ export const EVENTS = {
   },
   "rival": { act: startContender },
   "locking-rival": { act: ({ startContender }) => startContender("pessimistic") },
-  "lost-reply": { effect: fault.dropResponse() },
+  "lost-response": { effect: fault.dropResponse() },
   "lost-request": { effect: fault.dropRequest() },
   // The store applies the request but returns a region error.
   "stale-executed": { effect: fault.staleCommand({ isExecuted: true }) },
@@ -75,16 +75,16 @@ export const EVENTS = {
   // The request arrives after all timeouts and TTLs have expired.
   "late": { effect: fault.delay(45_000) },
   // The competing transaction resolves the locks before the request is retried or arrives.
-  "lost-reply-rival": { act: startContender, effect: fault.dropResponse() },
+  "lost-response-rival": { act: startContender, effect: fault.dropResponse() },
   "lost-request-rival": { act: startContender, effect: fault.dropRequest() },
   "late-rival": { act: startContender, effect: fault.delay(4_000) },
   // The region changes before the retry.
-  "lost-reply-split": {
+  "lost-response-split": {
     act: ({ fixture }) => runBeforeRetry(fixture, () => fixture.cluster.split("b")),
     effect: fault.dropResponse(),
   },
   // The regions have no leader until after the commit times out.
-  "lost-reply-leaderless": {
+  "lost-response-leaderless": {
     act: ({ fixture }) => {
       const keys = ["a", "z"];
       fixture.clock.timer(
@@ -97,7 +97,7 @@ export const EVENTS = {
     },
     effect: fault.dropResponse(),
   },
-  "lost-reply-merge": {
+  "lost-response-merge": {
     act: ({ fixture }) => runBeforeRetry(fixture, () => fixture.cluster.merge("m")),
     effect: fault.dropResponse(),
   },
@@ -446,7 +446,7 @@ function maxBlockedMs({ path, resolver, event }: FaultPoint): number {
   // Pessimistic and pipelined transactions send heartbeats and have a longer TTL.
   const isPessimistic = mode === "pessimistic" || pipelined !== undefined ||
     resolver?.kind === "locks" || event === "locking-rival";
-  const leaderlessMs = event === "lost-reply-leaderless" ? LEADERLESS_MS : 0;
+  const leaderlessMs = event === "lost-response-leaderless" ? LEADERLESS_MS : 0;
   return (isPessimistic ? 20_000 : 3_000) + leaderlessMs + SLACK_MS;
 }
 
@@ -497,13 +497,13 @@ const TRANSIENT_FAULTS: ReadonlySet<EventName> = new Set<EventName>([
   "merge",
   "leader-move",
   "store-stop",
-  "lost-reply",
+  "lost-response",
   "lost-request",
   "cut",
   "cut-executed",
   "twice",
-  "lost-reply-split",
-  "lost-reply-merge",
+  "lost-response-split",
+  "lost-response-merge",
 ]);
 
 const empty = new Uint8Array(0);

@@ -95,11 +95,11 @@ test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => 
 test("[TXN-088] an undetermined commit releases its latch", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, cluster, run } = fixture;
-  const dropReplyRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
+  const dropRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
   const first = client.transaction((txn) => txn.put("k", "first"), { timeoutMs: 2_000 });
   const rejection = assert.rejects(first, { kind: "undetermined" });
   await run(rejection);
-  dropReplyRule.remove();
+  dropRule.remove();
   await run(client.transaction((txn) => txn.put("k", "second")));
   assert.equal(await fixture.valueOf("k"), "second");
 });

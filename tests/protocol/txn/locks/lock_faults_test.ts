@@ -25,7 +25,7 @@ const EVENTS = {
     await cluster.transferLeader("a");
     await cluster.transferLeader("z");
   },
-  "lost-reply": ({ cluster }, method) => {
+  "lost-response": ({ cluster }, method) => {
     cluster.faults.add({ method, times: 1 }, fault.dropResponse());
     return Promise.resolve();
   },

@@ -34,7 +34,7 @@ const HOT_PATH_SCHEMAS: Partial<Record<CommandName, readonly [DescMessage, DescM
 const hotPathCommands = Object.entries(HOT_PATH_SCHEMAS).map(([name, [request, response]]) => ({
   command: COMMANDS[name as CommandName] as Descriptor<unknown, unknown>,
   request,
-  reply: response,
+  response,
 }));
 
 // Clears each pair's `error` and `commitTs`, which are only set in responses.
@@ -51,7 +51,7 @@ test("[RPC-033] the hot-path commands, and no others, have hand-written codecs",
   assert.deepEqual(handWritten.map(({ name }) => name).sort(), Object.keys(HOT_PATH_SCHEMAS).sort());
 });
 
-for (const { command, request, reply: response } of hotPathCommands) {
+for (const { command, request, response } of hotPathCommands) {
   test(`[RPC-033] encode() of ${command.name} matches the generated encoder`, () => {
     const bodies = arbitraryMessage(request, { without: ["context"] }).map(clearResponseFields);
     fc.assert(fc.property(bodies, (body) => {
