@@ -192,7 +192,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** Throws a `DecodeError` if the value has a newer schema version than the codec supports. */
-  assertNotNewer(encoded: Uint8Array, key: Uint8Array): void {
+  assertNotNewer(encoded: Uint8Array | undefined, key: Uint8Array): void {
+    if (encoded === undefined) return;
     const error = newerVersionError(this.values, encoded);
     if (error !== undefined) throw this.decodeError(error, { key, value: encoded });
   }

@@ -58,8 +58,9 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * {@linkcode AtomicRaw.compareAndSwap} where that matters. An oversized entry fails with `too-large` before
    * it is sent.
    *
-   * On an atomic view with a schema codec it uses compare-and-swap instead: it rejects with a `DecodeError`
-   * if the stored value has a newer schema version, and with `undetermined` if three responses are lost.
+   * With a schema codec, this and the other writes by key read the stored value first, and reject with a
+   * `DecodeError` if it has a newer version. In an atomic view, `put()`, `batchPut()` and `load()` then use one
+   * compare-and-swap per key, so the check also holds against concurrent writers.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void>;
 

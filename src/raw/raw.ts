@@ -17,9 +17,7 @@ import {
   type ViewCodecs,
 } from "../codec/coding.ts";
 import { addToCounter, type Changed, type CountOf, resolveDelta } from "../codec/counter.ts";
-import { isVersioned } from "../codec/schema_codec.ts";
 import { checkCallOptions, checkNames, optionNames } from "../config/checks.ts";
-import { kindOf } from "../errors.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
 import type { AtomicRaw, CoprocessorRequest, CoprocessorResponse, Raw, Swap, SwapResult } from "./api.ts";
@@ -104,12 +102,6 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     this.#coding = coding;
   }
 
-  override put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
-    return isVersioned(this.#coding.values)
-      ? this.#putWithVersionCheck(key, value, options)
-      : super.put(key, value, options);
-  }
-
   async compareAndSwap(key: KeyIn<K>, swap: Swap<V>, options?: CallOptions): Promise<SwapResult<V>> {
     checkCallOptions(options);
     checkNames("the swap", swap, SWAP_NAMES);
@@ -177,37 +169,6 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     return this.with({ columnFamily: name });
   }
 
-  /** Writes with compare-and-swap, so that a value with a newer schema version is never replaced. */
-  async #putWithVersionCheck(
-    key: KeyIn<K>,
-    value: ValueIn<V>,
-    options: PutOptions | undefined,
-  ): Promise<void> {
-    const ttl = checkPutOptions(options, this.#scope.ttl);
-    const entry = new ViewEncoder(this.#scope, this.#coding).entry(key, value, ttl);
-    const change = (current: Uint8Array | undefined): Promise<Uint8Array> => {
-      if (current !== undefined) this.#coding.assertNotNewer(current, entry.key);
-      return Promise.resolve(entry.value);
-    };
-    await runCall(this.#scope, "raw.put", {
-      options,
-      work: async (operation) => {
-        // A put is idempotent, so retry it after a lost response. If a retry fails, the first attempt may
-        // still have been applied, so throw `undetermined`.
-        let undeterminedError: unknown;
-        for (let attempts = 0; attempts < MAX_PUT_ATTEMPTS; attempts++) {
-          try {
-            return await updateValue(this.#scope, { key: entry.key, ttl, change }, operation);
-          } catch (error) {
-            if (kindOf(error) !== "undetermined") throw undeterminedError ?? error;
-            undeterminedError = error;
-          }
-        }
-        throw undeterminedError;
-      },
-    });
-  }
-
   async #update(
     name: string,
     { key, ttl, change }: {
@@ -252,6 +213,5 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   }
 }
 
-const MAX_PUT_ATTEMPTS = 3;
 const PLUGIN_NAMES = optionNames<CoprocessorRequest<never>>({ version: true, ranges: true, data: true });
 const SWAP_NAMES = optionNames<Swap<never>>({ expect: true, value: true, ttlSeconds: true });

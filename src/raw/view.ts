@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Operation } from "../async/operation/operation.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   checkIterable,
@@ -10,13 +11,14 @@ import {
   type ValueOut,
   type ViewRange,
 } from "../codec/coding.ts";
+import { isVersioned } from "../codec/schema_codec.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { anySignal, runCompound } from "../observe/lifecycle.ts";
 import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";
-import { deleteKeys, putValues } from "./batch.ts";
+import { deleteKeys, putValues, type RawBatchEntry } from "./batch.ts";
 import { canGetDirectly, getDirectly } from "./direct_get.ts";
 import { checkLoadOptions, loadEntries, type LoadOptions, type LoadProgress } from "./load.ts";
 import {
@@ -31,6 +33,7 @@ import { computeChecksum, deleteRange, type RawChecksum } from "./range.ts";
 import { ViewEncoder } from "./encode.ts";
 import { type RawScope, runCall } from "./scope.ts";
 import { RawSource, scanRanges } from "./source.ts";
+import { checkVersions, putAllVersioned, putVersioned, type VersionedView } from "./versioned_writes.ts";
 
 /** The methods shared by non-atomic and atomic views, documented in `api.ts`. */
 export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
@@ -38,12 +41,15 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   readonly #scope: RawScope;
   readonly #coding: Coding<K, V>;
   readonly #encoder: ViewEncoder<K, V>;
+  /** Undefined unless the value codec has a schema. */
+  readonly #versioned: VersionedView | undefined;
 
   constructor(scope: RawScope, coding: Coding<K, V>) {
     super(new RawSource(scope), coding);
     this.#scope = scope;
     this.#coding = coding;
     this.#encoder = new ViewEncoder(scope, coding);
+    this.#versioned = isVersioned(coding.values) ? { ...scope, coding } : undefined;
   }
 
   override get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
@@ -56,7 +62,10 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const entry = this.#encoder.entry(key, value, checkPutOptions(options, this.#scope.ttl));
     await runCall(this.#scope, "raw.put", {
       options,
-      work: (operation) => putValue(this.#scope, entry, operation),
+      work: (operation) =>
+        this.#versioned
+          ? putVersioned(this.#versioned, entry, operation)
+          : putValue(this.#scope, entry, operation),
     });
   }
 
@@ -65,7 +74,10 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const encoded = this.#encoder.transientKey(key);
     await runCall(this.#scope, "raw.delete", {
       options,
-      work: (operation) => deleteKey(this.#scope, encoded, operation),
+      work: async (operation) => {
+        if (this.#versioned) await checkVersions(this.#versioned, [encoded], operation);
+        await deleteKey(this.#scope, encoded, operation);
+      },
     });
   }
 
@@ -73,7 +85,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const encoded = this.#encoder.entries(entries, checkPutOptions(options, this.#scope.ttl));
     await runCall(this.#scope, "raw.batchPut", {
       options,
-      work: async (operation) => putValues(this.#scope, await encoded, operation),
+      work: async (operation) => this.#putAll(this.#scope, await encoded, operation),
     });
   }
 
@@ -94,7 +106,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         write: (batch) =>
           runCall(scope, name, {
             options: { timeoutMs, signal },
-            work: (operation) => putValues(scope, batch, operation),
+            work: (operation) => this.#putAll(scope, batch, operation),
           }),
         onProgress,
         signal: anySignal(anySignal(scope.defaults.signal, signal), session.closing),
@@ -107,7 +119,10 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const encoded = this.#encoder.keys(keys);
     await runCall(this.#scope, "raw.batchDelete", {
       options,
-      work: async (operation) => deleteKeys(this.#scope, await encoded, operation),
+      work: async (operation) => {
+        if (this.#versioned) await checkVersions(this.#versioned, await encoded, operation);
+        await deleteKeys(this.#scope, await encoded, operation);
+      },
     });
   }
 
@@ -160,6 +175,11 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       options,
       work: (operation) => getTtl(this.#scope, encoded, operation),
     });
+  }
+
+  #putAll(scope: RawScope, entries: readonly RawBatchEntry[], operation: Operation): Promise<void> {
+    if (!this.#versioned) return putValues(scope, entries, operation);
+    return putAllVersioned({ ...this.#versioned, ...scope }, entries, operation);
   }
 
   #batchScan(

@@ -13,6 +13,7 @@ import { pagingSuite } from "./paging_suite.ts";
 import { pdSuite } from "./pd_suite.ts";
 import { planSuite } from "./plan_suite.ts";
 import { rawChangeSuite } from "./raw_change_suite.ts";
+import { rawSchemaSuite } from "./raw_schema_suite.ts";
 import { rawSuite } from "./raw_suite.ts";
 import { releaseSuite } from "./release_suite.ts";
 import { scanSuite } from "./scan_suite.ts";
@@ -49,6 +50,7 @@ const RAW_SUITES: readonly ((backend: Backend) => void)[] = [
   rawChangeSuite,
   rawFeedSuite,
   rawCollectionSuite,
+  rawSchemaSuite,
   scanSuite,
   rawCountSuite,
   rawSizeLimitsSuite,

@@ -175,27 +175,32 @@ test("a collection without indexes checks schema versions in one request, and sk
     assert.deepEqual(requests, [2, 1]);
   }));
 
-test("put() on an atomic raw view does not overwrite a newer schema version, even one written concurrently", async () => {
+test("put(), batchPut() and load() on an atomic raw view do not overwrite a newer schema version written concurrently", async () => {
   let race: (() => Promise<void>) | undefined;
   await using cluster = await Playground.start();
+  await using other = await connect(cluster);
   await using client = await connect(cluster, {
     interceptors: [async (call, next) => {
-      const [response, run] = [await next(call), race];
-      race = undefined;
-      await run?.();
-      return response;
+      if (call.method === "RawCompareAndSwap") await race?.();
+      return await next(call);
     }],
   });
   const atomic = client.raw.atomic();
-  const [older, newer] = [atomic.sub("u/", V1_CODECS), atomic.sub("u/", V2_CODECS)];
+  const [older, newer] = [atomic.sub("u/", V1_CODECS), other.raw.atomic().sub("u/", V2_CODECS)];
   await atomic.put("u/a", "{");
   await older.put("a", ADA);
   assert.deepEqual(await older.get("a"), ADA);
-  race = () => newer.put("a", ADA);
-  for (let i = 0; i < 2; i++) {
-    await assert.rejects(older.put("a", ADA), { name: "DecodeError", key: codec.utf8.encode("u/a") });
+  const writes = [
+    () => older.put("a", ADA),
+    () => older.batchPut([["a", ADA]]),
+    () => older.load([["a", ADA]]),
+  ];
+  for (const write of writes) {
+    await atomic.delete("u/a");
+    race = () => newer.put("a", ADA);
+    await assert.rejects(write, { name: "DecodeError", key: codec.utf8.encode("u/a") });
+    assert.deepEqual(await newer.get("a"), { ...ADA, role: "member" });
   }
-  assert.deepEqual(await newer.get("a"), { ...ADA, role: "member" });
 });
 
 test("an undecodable value can be replaced or deleted if no schema codec could have written it", () =>
@@ -227,16 +232,35 @@ test("writes skip the version check if the codec's schema property is not a Stan
     }
   }));
 
-test("put() on an atomic raw view with a schema is retried after a lost response, and sets the TTL", async () => {
-  await using cluster = await Playground.start({ apiVersion: "v1ttl" });
+test("put() on an atomic raw view is not applied twice after a lost response", async () => {
+  await using cluster = await Playground.start();
+  await using other = await connect(cluster);
+  const renamed = { name: "Ada Lovelace" };
+  await using client = await connect(cluster, {
+    interceptors: [(call, next) =>
+      next(call).catch(async (error) => {
+        await other.raw.atomic().sub("u/", V1_CODECS).update("a", (user) => user && renamed);
+        throw error;
+      })],
+  });
+  const users = client.raw.atomic().sub("u/", V1_CODECS);
+  cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.resetConnection({ isExecuted: true }));
+  const outcome = await users.put("a", ADA).catch((error) => error.kind);
+  assert.deepEqual([outcome, await users.get("a")], ["undetermined", renamed]);
+});
+
+test("a queued atomic put() is unaffected by the failure or cancellation of the others", async () => {
+  await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const users = client.raw.atomic().sub("u/", V1_CODECS);
-  for (const isExecuted of [true, false]) {
-    cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.resetConnection({ isExecuted }));
-    await users.put("a", { name: `${isExecuted}` }, { ttlSeconds: isExecuted ? 1_000 : 0 });
-    assert.deepEqual(await users.get("a"), { name: `${isExecuted}` });
-    assert.equal(Number.isFinite(await users.ttl("a")), isExecuted);
-  }
-  cluster.faults.add({ method: "RawCompareAndSwap" }, fault.resetConnection({ isExecuted: true }));
-  await assert.rejects(users.put("a", ADA), { kind: "undetermined" });
+  cluster.faults.add({ method: "RawCompareAndSwap", times: 2 }, fault.resetConnection({ isExecuted: false }));
+  const controller = new AbortController();
+  const puts = ["a", "b", "c", "d", "e"].map((name) =>
+    users.put("a", { name }, { signal: name === "c" ? controller.signal : undefined })
+      .then(() => "written", (error) => error.kind ?? error)
+  );
+  controller.abort("aborted");
+  const outcomes = await Promise.all(puts);
+  assert.deepEqual(outcomes.toSorted(), ["aborted", "undetermined", "undetermined", "written", "written"]);
+  assert.deepEqual(await users.get("a"), { name: "abcde"[outcomes.lastIndexOf("written")] });
 });
