@@ -37,7 +37,6 @@ export interface SchemaCodec<I, O> extends Codec<O> {
 
 /** The schema codec internals that collections use to derive old index entries. */
 export interface Versioning {
-  readonly version: number;
   /** Yields the stored value, then each upgraded version. An upgrade may mutate its input. */
   decodeVersions(encoded: Uint8Array): Iterable<unknown>;
 }
@@ -55,8 +54,10 @@ export function schemaCodec<I, O>(
   function* decodeVersions(encoded: Uint8Array): Iterable<unknown> {
     const storedVersion = versionOf(encoded);
     if (storedVersion > version) {
-      const message = `Cannot decode version ${storedVersion}: this release reads up to ${version}`;
-      throw Object.defineProperty(new TikvError("codec", message), NEWER_VERSION, { value: true });
+      throw new TikvError(
+        "codec",
+        `Cannot decode version ${storedVersion}: this release reads up to ${version}`,
+      );
     }
     let value = format.decode(storedVersion === 1 ? encoded : encoded.subarray(`v${storedVersion}:`.length));
     yield value;
@@ -69,9 +70,11 @@ export function schemaCodec<I, O>(
     try {
       return validate(schema, [...decodeVersions(encoded)].at(-1));
     } catch (cause) {
-      if (TikvError.is(cause)) throw cause;
-      const message = `Cannot decode a value of version ${versionOf(encoded)}`;
-      throw new TikvError("codec", `${message}: the schema or an upgrade failed`, { cause });
+      const message = `Cannot decode a value of version ${
+        versionOf(encoded)
+      }: the schema or an upgrade failed`;
+      const error = TikvError.is(cause) ? cause : new TikvError("codec", message, { cause });
+      throw Object.defineProperty(error, IS_NEWER, { value: versionOf(encoded) > version, writable: true });
     }
   }
 
@@ -109,7 +112,7 @@ export function schemaCodec<I, O>(
   }
 
   // Attached to the function, so that a wrapper that replaces `decode` does not inherit it.
-  Object.defineProperty(decode, VERSIONING, { value: { version, decodeVersions } satisfies Versioning });
+  Object.defineProperty(decode, VERSIONING, { value: { decodeVersions } satisfies Versioning });
   return { schema, encode, decode };
 }
 
@@ -124,31 +127,28 @@ export function isVersioned(codec: Codec<unknown>): boolean {
     VERSIONING in codec.decode;
 }
 
-/** Returns the decode error if the value has a newer schema version. `codec` may wrap a schema codec. */
+/**
+ * The version check of all writes: returns the decode error if the value has a newer schema version. A schema
+ * codec, possibly inside a wrapper, marks its errors. For other codecs, any version header is newer.
+ */
 export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): unknown {
-  const versioning = versioningOf(codec);
-  if (versioning !== undefined && versionOf(encoded) <= versioning.version) return undefined;
   try {
-    codec.decode(copyBytes(encoded));
+    return void codec.decode(copyBytes(encoded));
   } catch (error) {
-    if (
-      error instanceof Error && [error, error.cause].some((candidate) => NEWER_VERSION in Object(candidate))
-    ) {
-      return error;
-    }
+    const isNewer = Object(error)[IS_NEWER] ?? Object(error).cause?.[IS_NEWER] ?? hasVersionHeader(encoded);
+    return isNewer ? error : undefined;
   }
-  return undefined;
 }
 
 /**
  * Whether the bytes are a version header followed by JSON or a structured value. The payload is checked
  * because other formats can also start with "v2:", for example as an encryption key ID.
  */
-export function hasVersionHeader(encoded: Uint8Array): boolean {
-  if (versionOf(encoded) === 1) return false;
-  const payload = encoded.subarray(encoded.indexOf(0x3a) + 1);
+function hasVersionHeader(encoded: Uint8Array): boolean {
+  const start = encoded.indexOf(0x3a) + 1;
   try {
-    return payload[0] === 0x01 || JSON.parse(utf8Decode(payload)) !== undefined;
+    return HEADER.test(utf8Decode(encoded.subarray(0, start))) &&
+      (encoded[start] === 0x01 || JSON.parse(utf8Decode(encoded.subarray(start))) !== undefined);
   } catch {
     return false;
   }
@@ -156,7 +156,7 @@ export function hasVersionHeader(encoded: Uint8Array): boolean {
 
 function versionOf(encoded: Uint8Array): number {
   if (encoded[0] !== 0x76) return 1;
-  return Number(/^v([1-9]\d*):/.exec(String.fromCharCode(...encoded.subarray(0, 12)))?.[1] ?? 1);
+  return Number(HEADER.exec(String.fromCharCode(...encoded.subarray(0, 12)))?.[1] ?? 1);
 }
 
 function withVersion(version: number, payload: Uint8Array): Uint8Array {
@@ -179,6 +179,7 @@ function checkArguments(schema: StandardSchema, options: SchemaOptions<never>): 
   }
 }
 
+const HEADER = /^v([2-9]|[1-9]\d+):/;
 // Registered globally, because the codec and the collection may come from different copies of the package.
 const VERSIONING: unique symbol = Symbol.for("@tikv/client/versioning");
-const NEWER_VERSION: unique symbol = Symbol.for("@tikv/client/newerVersion");
+const IS_NEWER: unique symbol = Symbol.for("@tikv/client/newerVersion");

@@ -127,11 +127,11 @@ class CollectionDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>
   }
 
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>> {
-    return reindex(this.#layout, client, options);
+    return reindex(this.#layout, client, options) as Promise<ReindexResult<KeyOut<K>>>;
   }
 
   migrate(client: TransactionRunner, options?: MigrateOptions<KeyOut<K>>): Promise<MigrateResult<KeyOut<K>>> {
-    return migrate(this.#layout, client, options);
+    return migrate(this.#layout, client, options as MigrateOptions) as Promise<MigrateResult<KeyOut<K>>>;
   }
 
   #bind(root: Transaction | Raw | ReaderLike): unknown {

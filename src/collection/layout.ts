@@ -3,18 +3,17 @@
 // its encoded key without the collection's prefix.
 
 import { equalBytes } from "../bytes/compare.ts";
-import { concatBytes, copyBytes } from "../bytes/concat.ts";
+import { concatBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
 import { json } from "../codec/json.ts";
 import { boolean, bytes, float64, int64, uint64, utf8 } from "../codec/scalars.ts";
-import { hasVersionHeader, type Versioning, versioningOf } from "../codec/schema_codec.ts";
+import { type Versioning, versioningOf } from "../codec/schema_codec.ts";
 import { structured } from "../codec/structured.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
 import { prefixOfView } from "../plan/typed_reader.ts";
 import { maxKeyBytesOf } from "../txn/transaction/composite_call.ts";
-import { UniqueIndexError } from "./unique_index_error.ts";
 
 /** The codec for the part of an index key after the index's prefix. */
 export type IndexKeyCodec = PrefixKeyCodec<readonly TupleItem[], TuplePrefix<readonly TupleItem[]>>;
@@ -86,15 +85,6 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return concatBytes(this.indexPrefix, TUPLE.encode([name]));
   }
 
-  /**
-   * Throws a `DecodeError` if the record has a newer schema version. Also works for a codec without a schema.
-   */
-  assertNotNewer(encoded: Uint8Array, id: Uint8Array): void {
-    if (this.versioning === undefined && hasVersionHeader(encoded)) {
-      this.coding.decodeValue(copyBytes(encoded), id);
-    } else if (!this.isSchemaless) this.coding.assertNotNewer(encoded, id);
-  }
-
   /** Returns a record's entry in an index, or undefined if the index function returns undefined. */
   indexEntry(spec: IndexSpec, id: Uint8Array, value: unknown): IndexEntry | undefined {
     const parts = toTuple(spec, spec.extract(value));
@@ -105,23 +95,8 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
       : { spec, key: concatBytes(prefix, TUPLE.encode([...parts, id])), value: FORMAT_VERSION };
   }
 
-  /**
-   * Derives entries from the decoded bytes, so index functions receive the same value as readers. Failures
-   * are returned instead of thrown, because a stored record may predate an index or the codec.
-   */
-  deriveEntries(id: Uint8Array, encoded: Uint8Array | undefined): DerivedEntries {
-    if (this.specs.length === 0 || encoded === undefined) return { entries: [], failures: [] };
-    let value: unknown;
-    try {
-      value = this.coding.values.decode(encoded);
-    } catch (error) {
-      return { entries: [], failures: [{ error }] };
-    }
-    return this.deriveFromValue(id, value);
-  }
-
-  /** Like `deriveEntries()`, for a decoded value. */
-  deriveFromValue(id: Uint8Array, value: unknown): DerivedEntries {
+  /** Failures are returned instead of thrown, because a stored record may predate an index. */
+  deriveEntries(id: Uint8Array, value: unknown): DerivedEntries {
     const entries: IndexEntry[] = [];
     const failures: DerivedEntries["failures"][number][] = [];
     for (const spec of this.specs) {
@@ -160,15 +135,6 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     if (spec === undefined || (!spec.isUnique && !(parts.at(-1) instanceof Uint8Array))) return undefined;
     return { spec, id: this.recordIdOf(spec, parts, value) };
   }
-
-  /** `isStale` means that the current codec does not derive the entry from the record that it points to. */
-  uniqueViolation({ spec: { name }, key }: IndexEntry, isStale: boolean): UniqueIndexError {
-    const hint = isStale
-      ? ", or had it when it was indexed; reindex() of the latest release frees stale values"
-      : "";
-    const message = `Unique index "${name}" of "${this.name}" is violated: another record has the same value`;
-    return new UniqueIndexError(message + hint, { key, index: name });
-  }
 }
 
 /**
@@ -183,6 +149,10 @@ export function toTuple({ name }: IndexSpec, value: unknown): readonly TupleItem
 
 export function hasEntry(entries: readonly IndexEntry[], { key }: Pick<IndexEntry, "key">): boolean {
   return entries.some((entry) => equalBytes(entry.key, key));
+}
+
+export function entryIn(entries: readonly IndexEntry[], spec: IndexSpec): IndexEntry | undefined {
+  return entries.find((entry) => entry.spec === spec);
 }
 
 export const TUPLE: IndexKeyCodec = tuple<readonly TupleItem[]>();

@@ -6,8 +6,6 @@ import { concatBytes } from "../bytes/concat.ts";
 import { toRange } from "../bytes/key_range.ts";
 import { toBytes } from "../bytes/utf8.ts";
 import { getInternals } from "../client/internals.ts";
-import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { KeyOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
@@ -18,6 +16,7 @@ import { PageResult, removeStale, repairRecords } from "./repair.ts";
 import type { AnyLayout } from "./stored_record.ts";
 import type {
   MigrateOptions,
+  MigrateProgress,
   MigrateResult,
   ReindexOptions,
   ReindexResult,
@@ -25,68 +24,65 @@ import type {
   TransactionRunner,
 } from "./types.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
+import { WritePlan } from "./write_plan.ts";
 
 /** Adds missing index entries and deletes stale ones. */
-export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  layout: Layout<K, V>,
+export async function reindex(
+  layout: AnyLayout,
   client: TransactionRunner,
   options: ReindexOptions = {},
-): Promise<ReindexResult<KeyOut<K>>> {
+): Promise<ReindexResult> {
   const { onProgress, ...job } = REINDEX_OPTIONS.ofCall(options);
-  let progress = { entries: 0, added: 0, removed: 0 };
-  const skipped: SkippedRecord<KeyOut<K>>[] = [];
   let duplicate: IndexEntry | undefined;
-  for await (const { page, totals: { entries, added, removed } } of repair(layout, client, job)) {
-    skipped.push(...skippedRecords(layout, page));
-    duplicate ??= page.failures.find((failure) => failure.duplicate !== undefined)?.duplicate;
-    progress = { entries, added, removed };
-    onProgress?.(progress);
-  }
+  const { entries, added, removed, skipped } = await runReindex(layout, client, {
+    ...job,
+    shouldReencode: false,
+    onPage: ({ entries, added, removed }, { failures }) => {
+      duplicate ??= failures.find((failure) => failure.duplicate)?.duplicate;
+      onProgress?.({ entries, added, removed });
+    },
+  });
   if (duplicate !== undefined) {
     const { key, spec: { name: index } } = duplicate;
     const message =
       `Unique index "${index}" of "${layout.name}" has duplicate values; "skipped" lists the records`;
     throw new UniqueIndexError(message, { key, index, skipped });
   }
-  if (skipped.length === 0) return progress;
+  if (skipped.length === 0) return { entries, added, removed };
   getInternals(client).warn(
     `Some records of "${layout.name}" cannot be indexed; reindex() returns them in "skipped"`,
   );
-  return { ...progress, skipped };
+  return { entries, added, removed, skipped };
 }
 
-/** Like {@linkcode reindex}, and also rewrites each record in the current version. */
-export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  layout: Layout<K, V>,
+/** Reindexes, and rewrites each record in the current version. */
+export async function migrate(
+  layout: AnyLayout,
   client: TransactionRunner,
-  options: MigrateOptions<KeyOut<K>> = {},
-): Promise<MigrateResult<KeyOut<K>>> {
-  const { onProgress, ...job } = MIGRATE_OPTIONS.ofCall(options as MigrateOptions);
-  let result = ZERO_TOTALS;
-  const firstSkipped: SkippedRecord<KeyOut<K>>[] = [];
-  for await (const { page, totals, cursor } of repair(layout, client, { ...job, shouldReencode: true })) {
-    const skipped = skippedRecords(layout, page);
-    firstSkipped.push(...skipped.slice(0, MAX_SKIPPED - firstSkipped.length));
-    result = totals;
-    await onProgress?.({ ...totals, skipped, cursor });
-  }
+  options: MigrateOptions = {},
+): Promise<MigrateResult> {
+  const { onProgress, ...job } = MIGRATE_OPTIONS.ofCall(options);
+  const result = await runReindex(layout, client, {
+    ...job,
+    shouldReencode: true,
+    onPage: (progress) => onProgress?.(progress),
+  });
   if (result.failed > 0 && job.dryRun !== true) {
     getInternals(client).warn(
       `Some records of "${layout.name}" cannot be migrated; migrate() returns them in "skipped"`,
     );
   }
-  return { ...result, skipped: firstSkipped };
+  return result;
 }
 
-type Totals = Omit<MigrateResult, "skipped">;
+interface Job extends Omit<MigrateOptions, "onProgress"> {
+  readonly shouldReencode: boolean;
+  /** Called, and awaited, after each transaction. */
+  readonly onPage: (progress: MigrateProgress, page: PageResult) => unknown;
+}
 
-/** Runs both passes, and yields after each transaction. */
-async function* repair(
-  layout: AnyLayout,
-  client: TransactionRunner,
-  job: Omit<MigrateOptions, "onProgress"> & { readonly shouldReencode?: boolean },
-): AsyncGenerator<{ readonly page: PageResult; readonly totals: Totals; readonly cursor: string }> {
-  const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, shouldReencode = false } = job;
+async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job): Promise<MigrateResult> {
+  const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, shouldReencode } = job;
   const call = { signal, timeoutMs };
   const onFull = (): void =>
     getInternals(client).warn(
@@ -98,78 +94,79 @@ async function* repair(
   const scope = { range, isReverse: dryRun };
   const start = job.cursor === undefined ? undefined : decodeCursor(scope, job.cursor);
   const passes = [[layout.prefix, repairRecords], [layout.indexPrefix, removeStale]] as const;
-  let totals = ZERO_TOTALS;
+  const totals = {
+    entries: 0,
+    rewritten: 0,
+    added: 0,
+    removed: 0,
+    failed: 0,
+    skipped: [] as SkippedRecord[],
+  };
 
-  const runBatch = (repairStep: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageResult> =>
-    client.transaction(async (root) => {
-      const txn = root.sub(viewPrefix, BYTES);
-      const savepoint = dryRun ? txn.savepoint() : undefined;
-      const page = await repairStep(
-        { layout: new Layout(layout, txn), txn, shouldReencode, reservations },
-        keys,
-      );
-      if (savepoint !== undefined) txn.rollbackTo(savepoint);
-      else if (page.changedKeys.length > 0) await txn.lock(page.changedKeys);
-      return page;
-    }, {
-      ...call,
-      isolation: "snapshot",
-      maxAttempts: keys.length === 1 ? Infinity : 1,
-      // A single key is locked pessimistically, because a hot record could starve optimistic retries.
-      mode: keys.length === 1 && !dryRun ? "pessimistic" : "optimistic",
-    });
+  async function runBatch(pass: 0 | 1, keys: readonly Uint8Array[]): Promise<void> {
+    const [[prefix, repair], lastKey] = [passes[pass], keys.at(-1)];
+    if (lastKey === undefined) return;
+    let page = new PageResult();
+    try {
+      page = await client.transaction(async (root) => {
+        const txn = root.sub(viewPrefix, BYTES);
+        const savepoint = dryRun ? txn.savepoint() : undefined;
+        const plan = new WritePlan(txn, new Layout(layout, txn));
+        const page = await repair({ plan, shouldReencode, reservations }, keys);
+        if (savepoint !== undefined) txn.rollbackTo(savepoint);
+        else if (page.changed.size > 0) await txn.lock([...page.changed].map((id) => layout.keyOf(id)));
+        return page;
+      }, {
+        ...call,
+        isolation: "snapshot",
+        maxAttempts: keys.length === 1 ? Infinity : 1,
+        // A single key is locked pessimistically, because a hot record could starve optimistic retries.
+        mode: keys.length === 1 && !dryRun ? "pessimistic" : "optimistic",
+      });
+    } catch (error) {
+      const isTooLarge = kindOf(error) === "too-large";
+      if (keys.length > 1 && (isTooLarge || (TikvError.is(error) && error.retry === "transaction"))) {
+        // Split the batch: under a steady write load, each retry of the whole batch would conflict on a
+        // different record.
+        await runBatch(pass, keys.slice(0, keys.length >> 1));
+        return await runBatch(pass, keys.slice(keys.length >> 1));
+      }
+      if (!isTooLarge || repair !== repairRecords) throw error;
+      page.scanned++;
+      page.failures.push({ id: lastKey.subarray(prefix.length), reason: String(error) });
+    }
+    for (const entry of page.added) reservations?.add(entry);
+    const skipped = page.failures.map(({ id, index, reason }) => ({
+      key: layout.coding.decodeKey(id),
+      index,
+      reason,
+    }));
+    totals.entries += page.scanned;
+    totals.rewritten += page.rewritten;
+    totals.added += page.added.length;
+    totals.removed += page.removed;
+    totals.failed += skipped.length;
+    totals.skipped.push(...shouldReencode ? skipped.slice(0, MAX_SKIPPED - totals.skipped.length) : skipped);
+    const cursor = encodeCursor(scope, concatBytes(Uint8Array.of(pass), lastKey));
+    await job.onPage({ ...totals, skipped, cursor }, page);
+  }
 
-  for (const [pass, [prefix, repairStep]] of passes.entries()) {
+  for (const pass of [0, 1] as const) {
     if (pass < (start?.[0] ?? 0)) continue;
-    let lastKey = pass === start?.[0] ? start.subarray(1) : undefined;
+    let after = pass === start?.[0] ? start.subarray(1) : undefined;
     do {
       // Each page has its own snapshot, because the job may outlast the GC life time.
       const view = (await client.snapshot(call)).sub(viewPrefix, BYTES);
-      const pageKeys = await view.scanKeys({ prefix }, { ...call, limit: PAGE_KEYS, after: lastKey })
+      const keys = await view.scanKeys({ prefix: passes[pass][0] }, { ...call, limit: PAGE_KEYS, after })
         .toArray();
-      lastKey = pageKeys.length < PAGE_KEYS ? undefined : pageKeys.at(-1);
-      const pendingBatches = [pageKeys];
-      for (let keys = pendingBatches.pop(); keys?.[0] !== undefined; keys = pendingBatches.pop()) {
-        let page = new PageResult();
-        try {
-          page = await runBatch(repairStep, keys);
-        } catch (error) {
-          const isTooLarge = kindOf(error) === "too-large";
-          if (keys.length > 1 && (isTooLarge || (TikvError.is(error) && error.retry === "transaction"))) {
-            // Split the batch: under a steady write load, each retry of the whole batch would conflict on a
-            // different record.
-            pendingBatches.push(keys.slice(keys.length >> 1), keys.slice(0, keys.length >> 1));
-            continue;
-          }
-          if (!isTooLarge || repairStep !== repairRecords) throw error;
-          page.scanned++;
-          const id = keys[0].subarray(prefix.length);
-          page.failures.push({ id, index: undefined, reason: String(error) });
-        }
-        for (const entry of page.added) reservations?.add(entry);
-        totals = {
-          entries: totals.entries + page.scanned,
-          rewritten: totals.rewritten + page.rewritten,
-          added: totals.added + page.added.length,
-          removed: totals.removed + page.removed,
-          failed: totals.failed + page.failures.length,
-        };
-        const cursor = encodeCursor(scope, concatBytes(Uint8Array.of(pass), keys.at(-1) ?? keys[0]));
-        yield { page, totals, cursor };
-      }
-    } while (lastKey !== undefined);
+      await runBatch(pass, keys);
+      after = keys[PAGE_KEYS - 1];
+    } while (after !== undefined);
   }
-}
-
-function skippedRecords<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  { coding }: Layout<K, V>,
-  { failures }: PageResult,
-): SkippedRecord<KeyOut<K>>[] {
-  return failures.map(({ id, index, reason }) => ({ key: coding.decodeKey(id), index, reason }));
+  return totals;
 }
 
 const BYTES = { key: bytes, value: bytes };
-const ZERO_TOTALS: Totals = { entries: 0, rewritten: 0, added: 0, removed: 0, failed: 0 };
 const REINDEX_OPTIONS = schema.call<ReindexOptions>({ within: schema.any(), onProgress: schema.callback() });
 const MIGRATE_OPTIONS = schema.call<MigrateOptions>({
   within: schema.any(),

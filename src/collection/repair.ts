@@ -5,27 +5,17 @@
 import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { writeCbor } from "../codec/cbor_write.ts";
-import type { Transaction } from "../txn/transaction/api.ts";
+import { entryIn, hasEntry, type IndexEntry } from "./layout.ts";
 import type { UniqueKeyReservations } from "./reservations.ts";
-import { type DerivedEntries, hasEntry, type IndexEntry } from "./layout.ts";
-import { ReadCache } from "./read_cache.ts";
 import { type AnyLayout, StoredRecord } from "./stored_record.ts";
+import type { WritePlan } from "./write_plan.ts";
 
 export interface RepairContext {
-  readonly layout: AnyLayout;
-  readonly txn: Transaction;
+  readonly plan: WritePlan;
   /** Whether to re-encode each record with the current codec. */
   readonly shouldReencode: boolean;
   /** Set only in a dry run. */
   readonly reservations: UniqueKeyReservations | undefined;
-}
-
-/** A record that could not be indexed or rewritten. */
-export interface RecordFailure {
-  readonly id: Uint8Array;
-  readonly index: string | undefined;
-  readonly reason: string;
-  readonly duplicate?: IndexEntry;
 }
 
 /** The counters and failures of one transaction. */
@@ -34,9 +24,14 @@ export class PageResult {
   rewritten = 0;
   removed = 0;
   readonly added: IndexEntry[] = [];
-  readonly failures: RecordFailure[] = [];
-  /** The keys of the records whose index entries changed. */
-  readonly changedKeys: Uint8Array[] = [];
+  readonly failures: {
+    id: Uint8Array;
+    index?: string | undefined;
+    reason: string;
+    duplicate?: IndexEntry;
+  }[] = [];
+  /** The IDs of the records whose index entries changed. */
+  readonly changed = new Set<Uint8Array>();
 }
 
 /**
@@ -44,136 +39,100 @@ export class PageResult {
  * schema versions.
  */
 export async function repairRecords(
-  { layout, txn, shouldReencode, reservations }: RepairContext,
+  context: RepairContext,
   keys: readonly Uint8Array[],
 ): Promise<PageResult> {
-  const reads = new ReadCache(txn);
-  const page = new PageResult();
-  const hasNoUniqueConflict = (entry: IndexEntry): boolean => {
-    const value = reads.get(entry.key);
-    if (reservations?.isOwner(entry) === false) return false;
-    if (value === undefined || !entry.spec.isUnique || reads.has(entry)) return true;
-    const id = layout.recordIdOf(entry.spec, [], value);
-    const owner = new StoredRecord(layout, id, reads.get(layout.keyOf(id)));
-    return !owner.hasFailure(entry.spec) && !hasEntry(owner.derived.entries, entry);
-  };
-  await reads.load(keys);
-  const records = keys.flatMap((key) => {
-    const [id, encoded] = [key.subarray(layout.prefix.length), reads.get(key)];
-    if (encoded === undefined) return [];
-    const oldRecord = new StoredRecord(layout, id, encoded);
-    const { newValue, error } = shouldReencode ? reencode(layout, encoded) : {};
-    if (error !== undefined && oldRecord.isDecodable) {
-      page.failures.push({ id, index: undefined, reason: error });
-    }
-    const desired = newValue && layout.deriveEntries(id, newValue);
-    return [{ key, id, encoded, old: oldRecord, next: newValue, desired }];
+  const { plan, plan: { layout }, shouldReencode, reservations } = context;
+  const records = await plan.run(() => keys.map((key) => plan.record(key.subarray(layout.prefix.length))));
+  const targets = records.flatMap((old) => {
+    if (old.encoded === undefined) return [];
+    const { newValue, error } = shouldReencode && old.isDecodable ? reencode(layout, old.encoded) : {};
+    return [{
+      old,
+      newValue,
+      error,
+      derived: new StoredRecord(layout, old.id, newValue ?? old.encoded).derived,
+    }];
   });
-  const entries = records.flatMap((
-    { old: oldRecord, desired },
-  ) => [...oldRecord.candidates, ...desired?.entries ?? []]);
-  await reads.load(entries.map(({ key }) => key));
-  entries.forEach(hasNoUniqueConflict);
-  await reads.load();
-  for (const { key, id, encoded, old: oldRecord, next: newValue, desired } of records) {
-    page.scanned++;
-    const reportDuplicate = (duplicate: IndexEntry): number =>
-      page.failures.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
-    const duplicates = desired?.entries.filter((entry) => !hasNoUniqueConflict(entry)) ?? [];
-    duplicates.forEach(reportDuplicate);
-    // Leave a record that violates a unique index unchanged, so that the previous application version can
-    // still compute and delete its index entries.
-    if (duplicates.length > 0) continue;
-    if (newValue !== undefined) {
-      txn.put(key, newValue);
-      page.rewritten++;
-    }
-    const target = desired ?? deterministicEntries(oldRecord.derived, layout.deriveEntries(id, encoded));
-    for (const { spec, error } of target.failures) {
-      page.failures.push({ id, index: spec?.name, reason: formatError(error) });
-    }
-    const changeCount = page.added.length + page.removed;
-    for (const entry of target.entries) {
-      if (!reads.has(entry)) {
-        if (!hasNoUniqueConflict(entry)) {
-          reportDuplicate(entry);
+  const isTaken = (entry: IndexEntry): boolean => {
+    const owner = plan.otherOwner(entry);
+    return reservations?.isOwner(entry) === false ||
+      (owner !== undefined && (owner.hasFailure(entry.spec) || hasEntry(owner.derived.entries, entry)));
+  };
+  return await plan.run(() => {
+    const page = new PageResult();
+    for (const { old, old: { id }, newValue, error, derived } of targets) {
+      page.scanned++;
+      const present = old.candidates.filter((entry) => plan.has(entry));
+      const duplicates = derived.entries.filter(isTaken);
+      if (error !== undefined) page.failures.push({ id, reason: error });
+      for (const { spec, error } of derived.failures) {
+        page.failures.push({ id, index: spec?.name, reason: formatError(error) });
+      }
+      for (const duplicate of duplicates) {
+        page.failures.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
+      }
+      if (newValue !== undefined) {
+        // Leave a record that violates a unique index unchanged, so that the previous application version can
+        // still compute and delete its index entries.
+        if (duplicates.length > 0) continue;
+        plan.set(layout.keyOf(id), newValue);
+        page.rewritten++;
+      }
+      for (const entry of derived.entries.filter((entry) => !duplicates.includes(entry))) {
+        // Two decodings of the same bytes differ, as with a random default.
+        if (newValue === undefined && !hasEntry(old.derived.entries, entry)) {
+          page.failures.push({ id, index: entry.spec.name, reason: UNSTABLE_REASON });
           continue;
         }
-        if (reads.get(entry.key) !== undefined) page.removed++;
-        txn.put(entry.key, entry.value);
+        for (const stale of present) {
+          if (stale.spec !== entry.spec || equalBytes(stale.key, entry.key) || !plan.has(stale)) continue;
+          plan.set(stale.key, undefined);
+          // A dry run rolls this delete back, so `removeStale()` will count it.
+          if (reservations === undefined) page.removed++;
+          page.changed.add(id);
+        }
+        if (plan.has(entry)) continue;
+        if (plan.get(entry.key) !== undefined && reservations === undefined) page.removed++;
+        plan.set(entry.key, entry.value);
         page.added.push(entry);
-      }
-      for (const candidate of oldRecord.candidates) {
-        if (candidate.spec !== entry.spec || equalBytes(candidate.key, entry.key) || !reads.has(candidate)) {
-          continue;
-        }
-        txn.delete(candidate.key);
-        page.removed++;
+        page.changed.add(id);
       }
     }
-    if (page.added.length + page.removed > changeCount) page.changedKeys.push(key);
-  }
-  // A dry run rolls these deletes back, so `removeStale()` would count them a second time.
-  if (reservations !== undefined) page.removed = 0;
-  return page;
+    return page;
+  });
 }
 
 /** Deletes index entries whose record is missing or no longer has the value. */
-export async function removeStale(
-  { layout, txn, reservations }: RepairContext,
+export function removeStale(
+  { plan, reservations }: RepairContext,
   keys: readonly Uint8Array[],
 ): Promise<PageResult> {
-  const reads = new ReadCache(txn);
-  const page = new PageResult();
-  await reads.load(keys);
-  const parsedEntries = keys.flatMap((key) => {
-    const value = reads.get(key);
-    return value === undefined ? [] : [{ key, hit: layout.parseEntry(key, value) }];
-  });
-  await reads.load(
-    parsedEntries.flatMap(({ hit: parsedEntry }) =>
-      parsedEntry === undefined ? [] : [layout.keyOf(parsedEntry.id)]
-    ),
-  );
-  const staleEntries: { key: Uint8Array; owner?: Uint8Array; replacement?: IndexEntry | undefined }[] = [];
-  for (const { key, hit: parsedEntry } of parsedEntries) {
-    const encoded = parsedEntry && reads.get(layout.keyOf(parsedEntry.id));
-    if (parsedEntry === undefined || encoded === undefined) {
-      staleEntries.push({ key });
-      continue;
-    }
-    const { spec, id } = parsedEntry;
-    const { entries, failures } = layout.deriveEntries(id, encoded);
-    // The entry is kept if the record's index value cannot be computed. Otherwise a stale entry is deleted
-    // only after its replacement, the entry for the current value, exists.
-    const isUnknown = failures.some((failure) =>
-      failure.spec === undefined || (failure.spec === spec && spec.isUnique)
-    );
-    if (isUnknown || hasEntry(entries, { key })) continue;
-    staleEntries.push({
-      key,
-      owner: layout.keyOf(id),
-      replacement: entries.find((entry) => entry.spec === spec),
-    });
-  }
-  await reads.load(
-    staleEntries.flatMap(({ replacement }) => replacement === undefined ? [] : [replacement.key]),
-  );
-  for (const { key, owner, replacement } of staleEntries) {
-    if (replacement !== undefined && !reads.has(replacement)) {
-      // A dry run has rolled back the replacement entries, so check the reservations instead.
-      if (
-        reservations === undefined ||
-        (replacement.spec.isUnique && reservations.isOwner(replacement) !== true)
-      ) {
-        continue;
+  // A dry run has rolled back the entries that it added, but has reserved the unique ones.
+  const isPresent = (entry: IndexEntry): boolean =>
+    plan.has(entry) ||
+    (reservations !== undefined && (!entry.spec.isUnique || reservations.isOwner(entry) === true));
+  return plan.run(() => {
+    const page = new PageResult();
+    for (const key of keys) {
+      const value = plan.get(key);
+      if (value === undefined) continue;
+      const parsedEntry = plan.layout.parseEntry(key, value);
+      const owner = parsedEntry && plan.record(parsedEntry.id);
+      if (parsedEntry !== undefined && owner?.encoded !== undefined) {
+        const { spec } = parsedEntry;
+        // The entry is kept if the record's index value cannot be computed. Otherwise a stale entry is deleted
+        // only after its replacement, the entry for the current value, exists.
+        if (!owner.isDecodable || (spec.isUnique && owner.hasFailure(spec))) continue;
+        const current = entryIn(owner.derived.entries, spec);
+        if (current !== undefined && (equalBytes(current.key, key) || !isPresent(current))) continue;
+        page.changed.add(owner.id);
       }
+      plan.set(key, undefined);
+      page.removed++;
     }
-    txn.delete(key);
-    page.removed++;
-    if (owner !== undefined) page.changedKeys.push(owner);
-  }
-  return page;
+    return page;
+  });
 }
 
 /**
@@ -200,18 +159,9 @@ function reencode(
   }
 }
 
-/** Drops, and reports as failures, entries that differ between two decodings, as with a random default. */
-function deterministicEntries(first: DerivedEntries, second: DerivedEntries): DerivedEntries {
-  const unstableEntries = first.entries.filter((entry) => !hasEntry(second.entries, entry));
-  const error = "The indexed value differs on each read; migrate() stores one";
-  return {
-    entries: first.entries.filter((entry) => !unstableEntries.includes(entry)),
-    failures: [...first.failures, ...unstableEntries.map(({ spec }) => ({ spec, error }))],
-  };
-}
-
 function formatError(error: unknown): string {
   return error instanceof Error && error.cause !== undefined ? `${error} (${error.cause})` : String(error);
 }
 
 const DUPLICATE_REASON = "Another record has the same value";
+const UNSTABLE_REASON = "The indexed value differs on each read; migrate() stores one";

@@ -6,47 +6,55 @@ import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { json } from "../codec/json.ts";
-import { type DerivedEntries, hasEntry, type IndexEntry, type IndexSpec, type Layout } from "./layout.ts";
+import {
+  type DerivedEntries,
+  entryIn,
+  hasEntry,
+  type IndexEntry,
+  type IndexSpec,
+  type Layout,
+} from "./layout.ts";
 
 export type AnyLayout = Layout<KeyCodec<unknown>, Codec<unknown>>;
 
 /** A record as stored, possibly absent. */
 export class StoredRecord {
-  /** The entries derived with the current codec. */
-  readonly derived: DerivedEntries;
-  readonly isDecodable: boolean;
-  /** `derived`, plus the entries of the value as stored and after each upgrade. */
-  readonly candidates: readonly IndexEntry[];
+  readonly id: Uint8Array;
+  readonly encoded: Uint8Array | undefined;
+  /** The entries derived with the current codec, so index functions receive the same value as readers. */
+  readonly derived: DerivedEntries = { entries: [], failures: [] };
+  readonly isDecodable: boolean = true;
   readonly #layout: AnyLayout;
-  readonly #encoded: Uint8Array | undefined;
   /**
-   * The entries of the value before validation; undefined if the bytes cannot be parsed without the codec.
+   * The entries of the value as stored and after each upgrade; undefined if the bytes cannot be parsed without
+   * the codec.
    */
-  #unvalidatedEntries: IndexEntry[] | undefined;
+  readonly #unvalidatedEntries: IndexEntry[] | undefined;
 
   constructor(layout: AnyLayout, id: Uint8Array, encoded: Uint8Array | undefined) {
+    this.id = id;
+    this.encoded = encoded;
     this.#layout = layout;
-    this.#encoded = encoded;
-    this.derived = layout.deriveEntries(id, encoded);
-    this.isDecodable = this.derived.failures.every(({ spec }) => spec !== undefined);
-    if (encoded !== undefined && layout.specs.length > 0 && !(layout.isSchemaless && this.isDecodable)) {
-      try {
-        for (const version of layout.versioning?.decodeVersions(encoded) ?? [json().decode(encoded)]) {
-          (this.#unvalidatedEntries ??= []).push(...layout.deriveFromValue(id, version).entries);
-        }
-      } catch {
-        // The bytes are not JSON, or an upgrade failed. Keep the candidates found so far.
-      }
+    if (encoded === undefined || layout.specs.length === 0) return;
+    try {
+      this.derived = layout.deriveEntries(id, layout.coding.values.decode(copyBytes(encoded)));
+      if (layout.isSchemaless) return;
+    } catch (error) {
+      this.derived = { entries: [], failures: [{ error }] };
+      this.isDecodable = false;
     }
-    const { entries } = this.derived;
-    this.candidates = [
-      ...entries,
-      ...(this.#unvalidatedEntries ?? []).filter((entry) => !hasEntry(entries, entry)),
-    ];
+    try {
+      for (const version of layout.versioning?.decodeVersions(encoded) ?? [json().decode(encoded)]) {
+        (this.#unvalidatedEntries ??= []).push(...layout.deriveEntries(id, version).entries);
+      }
+    } catch {
+      // The bytes are not JSON, or an upgrade failed. Keep the candidates found so far.
+    }
   }
 
-  hasCandidate(spec: IndexSpec): boolean {
-    return this.candidates.some((entry) => entry.spec === spec);
+  /** The entries that this or an earlier codec may have written. May contain duplicates. */
+  get candidates(): readonly IndexEntry[] {
+    return [...this.derived.entries, ...this.#unvalidatedEntries ?? []];
   }
 
   /** Whether the value is undecodable, or no valid entry of this index can be computed from it. */
@@ -60,19 +68,19 @@ export class StoredRecord {
    */
   mayHaveUnknownEntries(spec: IndexSpec): boolean {
     const { versioning, isSchemaless, coding } = this.#layout;
-    if (this.#encoded === undefined || (versioning !== undefined && this.#unvalidatedEntries !== undefined)) {
+    if (this.encoded === undefined || (versioning !== undefined && this.#unvalidatedEntries !== undefined)) {
       return false;
     }
     if (!this.isDecodable) return true;
-    const entry = this.derived.entries.find((entry) => entry.spec === spec);
+    const entry = entryIn(this.derived.entries, spec);
     if (isSchemaless || (entry !== undefined && hasEntry(this.#unvalidatedEntries ?? [], entry))) {
       return false;
     }
     try {
-      const value = coding.values.decode(copyBytes(this.#encoded));
+      const value = coding.values.decode(copyBytes(this.encoded));
       const reencoded = coding.encodeValue(value);
       // A randomized encoding, such as encryption, never reproduces its bytes.
-      return !equalBytes(reencoded, this.#encoded) && equalBytes(reencoded, coding.encodeValue(value));
+      return !equalBytes(reencoded, this.encoded) && equalBytes(reencoded, coding.encodeValue(value));
     } catch {
       return true;
     }

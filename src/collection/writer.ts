@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
@@ -9,16 +8,22 @@ import { KeyExistsError, TikvError } from "../errors.ts";
 import { checkCallOptions, optionNames } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import { getViewInternals, runComposite } from "../txn/transaction/composite_call.ts";
-import { IndexUpdate, type RecordWrite } from "./index_update.ts";
+import { type IndexUpdate, updateIndexes } from "./index_update.ts";
 import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
+import { StoredRecord } from "./stored_record.ts";
 import type { EntryWriter } from "./types.ts";
+import { isSameValue, WritePlan } from "./write_plan.ts";
 
-interface ConditionalWrite extends RecordWrite {
+interface RecordWrite<V> {
+  readonly id: Uint8Array;
+  /** Absent for a delete. */
+  readonly input?: { readonly value: ValueIn<V> };
   /** Called with the stored value. Returning false skips the write. */
-  readonly precondition?: ((current: Uint8Array | undefined) => boolean) | undefined;
+  readonly precondition?: (current: Uint8Array | undefined) => boolean;
   /** Whether the record has already been read, so that index reads cannot be batched with it. */
   readonly isRecordLoaded?: boolean;
+  readonly options: UpdateOptions | undefined;
 }
 
 /** A collection bound to a transaction. */
@@ -35,8 +40,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   put(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void> {
     return this.#call("put", async () => {
-      const { coding } = this.#layout;
-      await this.#write({ id: coding.encodeKey(key), newValue: coding.encodeValue(value), options });
+      await this.#write({ id: this.#layout.coding.encodeKey(key), input: { value }, options });
     });
   }
 
@@ -49,7 +53,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         const message = `Key already exists in collection "${name}"`;
         throw new KeyExistsError(message, { key: this.#layout.keyOf(id) });
       };
-      await this.#write({ id, newValue: coding.encodeValue(value), precondition, options });
+      await this.#write({ id, input: { value }, precondition, options });
     });
   }
 
@@ -63,7 +67,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void> {
     return this.#call("delete", async () => {
-      await this.#write({ id: this.#layout.coding.encodeKey(key), newValue: undefined, options });
+      await this.#write({ id: this.#layout.coding.encodeKey(key), options });
     });
   }
 
@@ -90,16 +94,15 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       const decode = (): ValueOut<V> | undefined => current && coding.decodeValue(copyBytes(current), id);
       const value = await change(decode());
       if (value === undefined) return decode();
-      const newValue = coding.encodeValue(value);
-      let hasChanged = false;
-      const precondition = (latest: Uint8Array | undefined): boolean => {
-        hasChanged = latest === undefined || current === undefined
-          ? latest !== current
-          : !equalBytes(latest, current);
-        return !hasChanged;
-      };
-      await this.#write({ id, newValue, precondition, isRecordLoaded: true, options });
-      if (!hasChanged) return coding.decodeValue(newValue, id);
+      const precondition = (latest: Uint8Array | undefined): boolean => isSameValue(latest, current);
+      const written = await this.#write({
+        id,
+        input: { value },
+        precondition,
+        isRecordLoaded: true,
+        options,
+      });
+      if (written !== undefined) return coding.decodeValue(written, id);
     }
     throw new TikvError(
       "misuse",
@@ -107,45 +110,40 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     );
   }
 
-  async #write(write: ConditionalWrite): Promise<void> {
-    const { id, newValue, precondition, isRecordLoaded = false, options } = write;
+  /** Returns the encoded value if it was written. */
+  async #write(
+    { id, input, precondition, isRecordLoaded, options }: RecordWrite<V>,
+  ): Promise<Uint8Array | undefined> {
+    checkCallOptions(options, UPDATE_OPTION_NAMES);
     const [txn, layout] = [this.#txn, this.#layout];
-    const key = layout.keyOf(id);
-    const { specs, versioning, isScalar } = layout;
+    const { coding, specs, versioning, isScalar, isSchemaless } = layout;
+    const [key, encoded] = [layout.keyOf(id), input && coding.encodeValue(input.value)];
+    const checkVersion = (stored: Uint8Array | undefined): void => coding.assertNotNewer(stored, id);
     if (specs.length === 0 && precondition === undefined && versioning === undefined) {
-      checkCallOptions(options, UPDATE_OPTION_NAMES);
-      if (newValue === undefined) txn.delete(key);
-      else txn.put(key, newValue);
-      if (isScalar) return;
+      if (encoded === undefined) txn.delete(key);
+      else txn.put(key, encoded);
       // Write without reading. The commit checks the stored schema versions in batches.
       const { core, prefix } = getViewInternals(txn);
-      return core.guard(concatBytes(prefix, key), (stored) => layout.assertNotNewer(stored, id));
+      if (!isScalar) core.guard(concatBytes(prefix, key), checkVersion);
+      return encoded;
     }
-    const indexUpdate = new IndexUpdate(txn, layout, write);
-    if (!isRecordLoaded) await indexUpdate.prefetch();
-    for (;;) {
-      let isDone = true;
-      // The callback is synchronous, so concurrent calls of this transaction cannot interleave with it.
-      await txn.update(key, (current) => {
-        if (precondition?.(current) === false) return undefined;
-        if (current !== undefined) layout.assertNotNewer(current, id);
-        const changes = indexUpdate.plan(current);
-        isDone = changes !== undefined;
-        if (changes === undefined) return undefined;
-        const savepoint = txn.savepoint();
-        try {
-          indexUpdate.apply(changes);
-          if (newValue === undefined) txn.delete(key);
-          else txn.put(key, newValue);
-        } catch (error) {
-          txn.rollbackTo(savepoint);
-          throw error;
-        }
-        return undefined;
-      }, options);
-      if (isDone) return;
-      await indexUpdate.load();
-    }
+    const plan = new WritePlan(txn, layout, options);
+    const next = new StoredRecord(layout, id, encoded);
+    const inputEntries = input && !isSchemaless ? layout.deriveEntries(id, input.value).entries : [];
+    const aliases = [...next.candidates, ...inputEntries].filter(({ spec }) => spec.isUnique);
+    const found: IndexUpdate["found"] = new Map();
+    return await plan.run(() => {
+      const old = plan.record(id);
+      // Reads the new entries in the same BatchGet as the record.
+      if (!plan.isComplete && !isRecordLoaded) {
+        for (const entry of [...aliases, ...isSchemaless ? [] : next.derived.entries]) plan.get(entry.key);
+      }
+      if (!plan.isComplete || precondition?.(old.encoded) === false) return undefined;
+      if (!old.isDecodable || specs.length === 0) checkVersion(old.encoded);
+      updateIndexes(plan, { old, next, aliases, found });
+      plan.set(key, encoded);
+      return encoded;
+    });
   }
 }
 

@@ -12,7 +12,7 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "src/collection/index_update.ts",
-      text: "const isAssumedPresent = this.#layout.isSchemaless && old.isDecodable &&",
+      text: "const isAssumedPresent = plan.layout.isSchemaless && old.isDecodable &&",
       replacement: "const isAssumedPresent = old.isDecodable ||",
     }],
     caughtBy: { file, filter: "from JSON to a schema", failure: "wrong index entries" },
@@ -23,8 +23,8 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "src/collection/repair.ts",
-      text: "if (isUnknown || hasEntry(",
-      replacement: "if (hasEntry(",
+      text: "if (!owner.isDecodable || (spec.isUnique && owner.hasFailure(spec))) continue;",
+      replacement: "",
     }],
     caughtBy: { file, filter: "that a schema rejects", failure: "entries of a live record were removed" },
   },
@@ -34,7 +34,7 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "src/collection/writer.ts",
-      text: "if (current !== undefined) layout.assertNotNewer(current, id);",
+      text: "if (!old.isDecodable || specs.length === 0) checkVersion(old.encoded);",
       replacement: "",
     }],
     caughtBy: { file, filter: "never overwrites", failure: "a newer version was overwritten" },

@@ -264,3 +264,41 @@ test("a queued atomic put() is unaffected by the failure or cancellation of the 
   assert.deepEqual(outcomes.toSorted(), ["aborted", "undetermined", "undetermined", "written", "written"]);
   assert.deepEqual(await users.get("a"), { name: "abcde"[outcomes.lastIndexOf("written")] });
 });
+
+test("a blind write in a statement or a retried transaction cannot overwrite a newer schema version", () =>
+  withAdapterFixture(async ({ client }) => {
+    const upgrade = (key: string): Promise<void> =>
+      client.transaction((txn) => txn.sub("u/", V2_CODECS).put(key, ADA));
+    const inStatement = client.transaction(async (txn) => {
+      await upgrade("statement");
+      await txn.statement(() => txn.sub("u/", V1_CODECS).put("statement", ADA), { current: true });
+    }, { mode: "pessimistic", maxAttempts: 1 });
+    await assert.rejects(inStatement, codec.DecodeError);
+    for (const [mode, options] of Object.entries(MODES)) {
+      let attempts = 0;
+      const retried = client.transaction(async (txn) => {
+        if (attempts++ === 0) await upgrade(mode);
+        txn.sub("u/", V1_CODECS).put(mode, ADA);
+      }, { ...options, maxAttempts: 5 });
+      await assert.rejects(retried, codec.DecodeError, mode);
+    }
+  }));
+
+test("update(), insert(), touch() and sweep() of an older release keep a newer schema version", () =>
+  withAdapterFixture(async ({ client }) => {
+    await client.transaction((txn) => {
+      txn.sub("u/", V2_CODECS).put("a", ADA);
+      newSessions?.in(txn).put("a", ADA, { ttlMs: 3_600_000 });
+    });
+    const update = client.transaction((txn) => txn.sub("u/", V1_CODECS).update("a", () => ADA));
+    await assert.rejects(update, codec.DecodeError);
+    await assert.rejects(client.transaction((txn) => txn.sub("u/", V1_CODECS).insert("a", ADA)), {
+      kind: "key-exists",
+    });
+    assert.ok(await client.transaction((txn) => oldSessions?.in(txn).touch("a", { ttlMs: 7_200_000 })));
+    await oldSessions?.sweep(client);
+    const snapshot = await client.snapshot();
+    for (const view of [snapshot.sub("u/", V2_CODECS), newSessions?.in(snapshot)]) {
+      assert.deepEqual(await view?.get("a"), { ...ADA, role: "member" });
+    }
+  }));

@@ -514,3 +514,35 @@ test("after reverting to a plain codec, update() restores the unique index entry
     const entries = await storedEntries(await client.snapshot());
     assert.deepEqual(entries.filter((entry) => entry.startsWith("byEmail")), ["byEmail Ada@x ada"]);
   }));
+
+test("a record that predates a random default of an indexed field can be written", () =>
+  withAdapterFixture(async ({ client }) => {
+    let next = 0;
+    const users = usersWith(codec.json(schemaOf((user: User): User => {
+      assert.ok(next < 100, "the write does not terminate");
+      return { ...user, email: user.email ?? `${next++}` };
+    })));
+    await client.transaction(async (txn) => {
+      for (const key of ["a", "b", "c"]) await writerOf(JSON_CODEC, txn).put(key, { name: "N" });
+    });
+    await client.transaction(async (txn) => {
+      await users.in(txn).put("a", { name: "A" });
+      await users.in(txn).update("b", (user) => user);
+      await users.in(txn).delete("c");
+    });
+    const view = await client.snapshot();
+    const records = await users.in(view).scan({}).toArray();
+    assert.deepEqual(records.map(({ key }) => key), ["a", "b"]);
+    assert.deepEqual(
+      await storedEntries(view),
+      records.flatMap(({ key, value }) => entriesOf(key, value)).sort(),
+    );
+  }));
+
+test("an invalid record of the current version can be deleted through a wrapper of the schema codec", () =>
+  withAdapterFixture(async ({ client }) => {
+    const value = mappingCodec(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }), (user) => user);
+    await client.transaction((txn) => txn.put("user/a", 'v2:{"name":""}'));
+    await client.transaction((txn) => writerOf(value, txn).delete("a"));
+    assert.equal(await (await client.snapshot()).count({}), 0);
+  }));

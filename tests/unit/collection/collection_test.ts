@@ -131,7 +131,7 @@ test("put() and delete() send the expected RPCs", async () => {
   await client.transaction((txn) => books.in(txn).put(1n, { ...book, isbn: "2" }));
   assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvBatchGet", "KvPrewrite"]);
   await client.transaction((txn) => books.in(txn).delete(1n));
-  assert.deepEqual(methods.splice(0), ["KvGet", "KvBatchGet", "KvPrewrite"]);
+  assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvBatchGet", "KvPrewrite"]);
 });
 
 const GOLDEN: readonly (readonly [key: string, value: string])[] = [
