@@ -3,17 +3,25 @@
 import { concatBytes, EMPTY } from "../bytes/concat.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
+import { contains, type KeyRange, prefixRange } from "../bytes/key_range.ts";
 import { deepCopy } from "../bytes/ownership.ts";
-import type { Codec, KeyCodec } from "../codec/codec.ts";
+import { type Codec, type KeyCodec, toKeyRange } from "../codec/codec.ts";
 import type { KeyIn, KeyOut, ValueOut, ViewRange } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
-import { runComposite } from "../txn/transaction/composite_call.ts";
+import { maxKeyBytesOf, runComposite } from "../txn/transaction/composite_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
-import { type IndexKeyCodec, type IndexSpec, type Layout, toTuple, TUPLE } from "./layout.ts";
+import {
+  type IndexEntry,
+  type IndexKeyCodec,
+  type IndexSpec,
+  type Layout,
+  toTuple,
+  TUPLE,
+} from "./layout.ts";
 import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
 
 /**
@@ -137,9 +145,15 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     length?: number,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
-    return this.#index.scan(range, options).mapPages((page) => {
+    const scan = this.#index.scan(range, options);
+    const bounds = prefixRange(this.#layout.prefixOf(this.#spec), toKeyRange(TUPLE, range));
+    return scan.mapPages((page) => {
       const matches = page.filter(({ key }) => length === undefined || key.length === length);
-      return this.#loadRecords(matches.map((entry) => this.#toHit(entry)), call);
+      return this.#loadRecords(
+        matches.map((entry) => this.#toHit(entry)),
+        call,
+        length === undefined ? bounds : undefined,
+      );
     });
   }
 
@@ -151,30 +165,40 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   /**
    * Reads the records of index hits, and drops each hit that no longer matches its record. This happens if
    * the entry is stale, or if the transaction locked the record and so read it at a later timestamp than the
-   * index.
+   * index. Such a hit is kept if the record belongs in `range` and the index has no current entry for it, as
+   * before migrate(), because the scan would otherwise miss the record.
    */
   async #loadRecords(
     hits: readonly IndexHit[],
     options: CallOptions | undefined,
+    range?: KeyRange,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
     const { coding } = this.#layout;
     const stored = await this.#root.batchGet(hits.map(({ id }) => this.#layout.keyOf(id)), options);
-    const entries: Entry<KeyOut<K>, ValueOut<V>>[] = [];
-    for (const { id, indexKey } of hits) {
+    const records = hits.flatMap(({ id, indexKey }) => {
       const encoded = stored.get(this.#layout.keyOf(id));
-      if (encoded === undefined) continue;
+      if (encoded === undefined) return [];
       const value = coding.decodeValue(encoded, id);
-      if (this.#isCurrent({ id, indexKey }, value)) entries.push({ key: coding.decodeKey(id), value });
-    }
-    return entries;
+      const entry = this.#currentEntry(id, value);
+      if (entry === undefined) return [];
+      const moved = equalBytes(entry.key, indexKey) ? undefined : entry;
+      return !moved || (range && contains(range, moved.key)) ? [{ id, value, moved }] : [];
+    });
+    const maxKeyBytes = maxKeyBytesOf(this.#root);
+    const movedKeys = records.flatMap(({ moved }) =>
+      moved && moved.key.length <= maxKeyBytes ? [moved.key] : []
+    );
+    const indexed = movedKeys.length > 0 ? await this.#root.batchGet(movedKeys, options) : undefined;
+    return records.filter(({ moved }) => !moved || !equalBytes(indexed?.get(moved.key) ?? EMPTY, moved.value))
+      .map(({ id, value }) => ({ key: coding.decodeKey(id), value }));
   }
 
-  #isCurrent({ id, indexKey }: IndexHit, value: unknown): boolean {
+  #currentEntry(id: Uint8Array, value: unknown): IndexEntry | undefined {
     try {
-      return equalBytes(this.#layout.indexEntry(this.#spec, id, value)?.key ?? EMPTY, indexKey);
+      return this.#layout.indexEntry(this.#spec, id, value);
     } catch {
       // The index function has changed and rejects this record. `reindex()` reports it.
-      return false;
+      return undefined;
     }
   }
 }

@@ -69,7 +69,10 @@ export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleIte
 export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F> {
   /** Finds the records with exactly this index value, in key order. */
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  /** Scans a range of the index lazily. Each page costs two requests: index and records. */
+  /**
+   * Scans a range of the index lazily. Each page costs two requests: index and records. A record whose value
+   * changed with the codec or the index function keeps its old position until it is reindexed.
+   */
   scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   /**
    * Scans only the record keys. It does not read the records, so it includes stale entries until `reindex()`.
