@@ -5,7 +5,9 @@ import type { IdleDetector } from "../time/idle_detector.ts";
 
 /** Tracks tasks that outlive the call that started them, so that `close()` can drain or cancel them. */
 export class Background {
-  readonly #controller = new AbortController();
+  /** Created on first use, because aborting one is expensive in Cloudflare Workers. */
+  #controller: AbortController | undefined;
+  #isAborted = false;
   readonly #onError: (name: string, error: unknown) => void;
   readonly #idleDetector: IdleDetector | undefined;
   #size = 0;
@@ -24,7 +26,13 @@ export class Background {
 
   /** Aborted to cancel the running tasks. */
   get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#isAborted) this.#controller.abort();
     return this.#controller.signal;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   get size(): number {
@@ -45,8 +53,8 @@ export class Background {
 
   /** Cancels all tasks without waiting; for loops that never finish. */
   abort(): void {
-    this.#isClosed = true;
-    this.#controller.abort();
+    this.#isClosed = this.#isAborted = true;
+    this.#controller?.abort();
   }
 
   /**
@@ -55,14 +63,16 @@ export class Background {
    */
   async close(deadline: Deadline): Promise<void> {
     this.#isClosed = true;
-    const stop = deadline.onExpired("finish background work", () => this.#controller.abort());
-    if (this.#size > 0) await new Promise<void>((resolve) => void this.#onDrained.push(resolve));
-    stop();
-    this.#controller.abort();
+    if (this.#size > 0) {
+      const stop = deadline.onExpired("finish background work", () => this.abort());
+      await new Promise<void>((resolve) => void this.#onDrained.push(resolve));
+      stop();
+    }
+    this.abort();
   }
 
   async #run(name: string, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
-    const { signal } = this.#controller;
+    const { signal } = this;
     try {
       await work(signal);
     } catch (error) {

@@ -55,7 +55,9 @@ export class Members {
   readonly #listeners = new Set<(leader: MemberUrl) => void>();
   #current: Membership | undefined;
   #timer: Timer | undefined;
-  readonly #closing = new AbortController();
+  /** Cancels the periodic refresh. Created by the first one. */
+  #refreshAbort: AbortController | undefined;
+  #isClosed = false;
 
   constructor(channel: PdChannel, options: PdConnectionConfig) {
     this.#channel = channel;
@@ -137,7 +139,8 @@ export class Members {
   }
 
   close(): void {
-    this.#closing.abort();
+    this.#isClosed = true;
+    this.#refreshAbort?.abort();
     this.#timer?.cancel();
     this.#listeners.clear();
   }
@@ -162,7 +165,7 @@ export class Members {
     try {
       const responses = Array.from(addresses, (address) => this.#queryMember(address, deadline));
       const membership = await firstMatching(responses, ({ leader }) => leader.address !== failedAddress);
-      if (!this.#closing.signal.aborted) this.#apply(membership);
+      if (!this.#isClosed) this.#apply(membership);
       return membership;
     } finally {
       controller.abort();
@@ -223,14 +226,18 @@ export class Members {
   #schedule(): void {
     const { clock } = this.#options.environment;
     this.#timer = clock.timer(REFRESH_INTERVAL_MS, () => {
-      const deadline = Deadline.after(clock, REFRESH_TIMEOUT_MS, this.#closing.signal);
+      const deadline = Deadline.after(
+        clock,
+        REFRESH_TIMEOUT_MS,
+        (this.#refreshAbort ??= new AbortController()).signal,
+      );
       this.refresh(deadline).catch((cause) => {
         // Only warn: calls refresh the membership on demand.
-        if (!this.#closing.signal.aborted) {
+        if (!this.#isClosed) {
           this.#options.observe({ type: "warning", message: "Failed to refresh the PD member list", cause });
         }
       }).then(() => {
-        if (!this.#closing.signal.aborted) this.#schedule();
+        if (!this.#isClosed) this.#schedule();
       });
     }, { background: true });
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Background } from "../../async/operation/background.ts";
-import type { Environment } from "../../async/time/clock.ts";
+import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { runDetached } from "../../async/context.ts";
 import type { Operation } from "../../async/operation/operation.ts";
@@ -47,7 +47,7 @@ export class StoreCache {
   readonly #probeFlights = new SingleFlight<CachedStore, Liveness>();
   readonly #healthChecks = new Map<CachedStore, () => void>();
   readonly #background: Background;
-  #isRefreshing = false;
+  #refreshTimer: Timer | undefined;
   #shared: SharedStores | undefined;
 
   constructor(options: StoreCacheOptions) {
@@ -217,6 +217,7 @@ export class StoreCache {
   /** Stops all background tasks. Idempotent. */
   async close(): Promise<void> {
     this.#background.abort();
+    this.#refreshTimer?.cancel();
     for (const stop of this.#healthChecks.values()) stop();
     this.#healthChecks.clear();
     await this.#background.close(Deadline.after(this.#options.environment.clock, 0));
@@ -257,7 +258,7 @@ export class StoreCache {
     const { observe, closeAddress } = this.#options;
     const store = this.#stores.get(storeId) ?? new CachedStore(storeId);
     this.#stores.set(storeId, store);
-    if (!this.#isRefreshing) this.#startRefreshing();
+    if (this.#refreshTimer === undefined) this.#scheduleRefresh();
     const oldAddress = store.address;
     if (meta === undefined || meta.state === "tombstone") {
       if (store.transition("tombstone")) {
@@ -319,7 +320,7 @@ export class StoreCache {
   // Probes the store after `delayMs`, and repeats until it is reachable or removed.
   #startHealthCheck(store: CachedStore, delayMs: number, rounds = 1): void {
     this.#stopHealthCheck(store);
-    if (this.#background.signal.aborted) return;
+    if (this.#background.isClosed) return;
     const timer = this.#options.environment.clock.timer(delayMs, () => {
       this.#healthChecks.set(store, () => {});
       this.#background.start(`watch store ${store.id}`, async (signal) => {
@@ -348,22 +349,22 @@ export class StoreCache {
     this.#healthChecks.delete(store);
   }
 
-  #startRefreshing(): void {
-    const periodMs = this.#options.settings.storesRefreshMs / 4;
-    if (periodMs === 0 || periodMs === Infinity) return;
-    const refresh = async (signal: AbortSignal): Promise<void> => {
-      while (!signal.aborted) {
-        await backgroundSleep(this.#options.environment.clock, periodMs, signal);
+  #scheduleRefresh(): void {
+    const { settings, environment, observe } = this.#options;
+    const periodMs = settings.storesRefreshMs / 4;
+    if (periodMs === 0 || periodMs === Infinity || this.#background.isClosed) return;
+    this.#refreshTimer = environment.clock.timer(periodMs, () => {
+      this.#background.start("refresh the stores", async (signal) => {
         try {
           await this.#refresh(signal);
         } catch (cause) {
-          if (signal.aborted) return;
-          this.#options.observe({ type: "warning", message: "Failed to refresh the store list", cause });
+          if (!signal.aborted) {
+            observe({ type: "warning", message: "Failed to refresh the store list", cause });
+          }
         }
-      }
-    };
-    // The loop outlives the operation that resolved the first store.
-    this.#isRefreshing = runDetached(() => this.#background.start("refresh the stores", refresh));
+        this.#scheduleRefresh();
+      });
+    }, { background: true });
   }
 
   /** Loads all stores except tombstones, and returns their IDs. */
@@ -393,22 +394,6 @@ export class StoreCache {
     const { environment, settings } = this.#options;
     return Deadline.after(environment.clock, PD_ATTEMPTS * settings.pdTimeoutMs, signal);
   }
-}
-
-// A cancellable sleep that does not keep the process alive.
-function backgroundSleep(clock: Environment["clock"], delayMs: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => {
-      timer.cancel();
-      reject(signal.reason);
-    };
-    const timer = clock.timer(delayMs, () => {
-      signal.removeEventListener("abort", onAbort);
-      resolve();
-    }, { background: true });
-    if (signal.aborted) onAbort();
-    else signal.addEventListener("abort", onAbort, { once: true });
-  });
 }
 
 // client-go's `startHealthCheckLoop` also probes every second, but re-resolves the address only every 30 s. A
