@@ -10,6 +10,7 @@ import { BurstLimiter } from "../async/time/time_slice.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import { loadEnabledKeyspace } from "../pd/api/keyspaces.ts";
+import type { SharedGcStateSupport } from "../pd/api/safe_points.ts";
 import type { PdMeta } from "../pd/metadata/meta.ts";
 import { parsePdAddresses } from "../pd/connection/address.ts";
 import { openPdCore, type PdCore, PdService } from "../pd/service.ts";
@@ -95,7 +96,9 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
   try {
-    pd.mode.share(getSharedMetadata(transport, pd));
+    const shared = getSharedMetadata(transport, pd);
+    pd.mode.share(shared);
+    pd.safePoints.shared = shared;
     // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.refreshIfStale(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
@@ -106,7 +109,7 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   }
 }
 
-type SharedMetadata = SharedServiceMode & SharedStores & SharedRegions;
+type SharedMetadata = SharedServiceMode & SharedGcStateSupport & SharedStores & SharedRegions;
 
 /**
  * Returns the metadata cache entry that all clients of the transport share for this cluster. `scope` selects

@@ -101,6 +101,14 @@ for (const change of ["readdressStore", "stopStore"] as const) {
   });
 }
 
+test("later clients skip the RPC that PD 8.5 lacks, and still load both of its safe points", async () => {
+  await using cluster = await Playground.start({ ...TXN, version: "8.5" });
+  await put(cluster, "1");
+  const { read } = sharedTransport();
+  assert.ok((await read(cluster.pdAddresses)).methods.includes("GetGCState"));
+  assert.deepEqual((await read(cluster.pdAddresses)).methods, ["Get", "GetGCSafePoint", "GetMembers"]);
+});
+
 test("after StoreNotMatch, the next client reloads the shared stores from PD", async () => {
   await using cluster = await Playground.start(TXN);
   await put(cluster, "1");

@@ -18,13 +18,17 @@ export interface SnapshotBound {
   readonly isCollecting: boolean;
 }
 
+/** Whether PD has `GetGCState`, which the clients of one cluster may share. */
+export interface SharedGcStateSupport {
+  /** After UNIMPLEMENTED, the RPC is skipped until this time. PD may be upgraded while the client runs. */
+  nextProbeAt?: number;
+}
+
 /** Loads the transaction safe point, the lower bound for snapshot reads. */
 export class SafePointLoader {
   readonly #conn: PdConnection;
-  /**
-   * After UNIMPLEMENTED, `GetGCState` is skipped until this time. PD may be upgraded while the client runs.
-   */
-  #nextProbeAt = -Infinity;
+  /** Holds no safe point: a new client must load its own, or it could read below it. */
+  shared: SharedGcStateSupport = {};
 
   constructor(conn: PdConnection) {
     this.#conn = conn;
@@ -33,7 +37,7 @@ export class SafePointLoader {
   /** Returns the oldest timestamp at which the keyspace may be read. */
   async txnSafePoint(keyspaceId: number, call: PdCall): Promise<SnapshotBound> {
     const { header, environment: { clock } } = this.#conn;
-    if (clock.now() >= this.#nextProbeAt) {
+    if (clock.now() >= (this.shared.nextProbeAt ?? -Infinity)) {
       try {
         const keyspaceScope = { keyspace: { case: "keyspaceId", value: keyspaceId } } as const;
         const request = { header, keyspaceScope, excludeGcBarriers: true };
@@ -45,7 +49,7 @@ export class SafePointLoader {
         return unified.ts > keyspaceSafePoint.ts ? unified : keyspaceSafePoint;
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
-        this.#nextProbeAt = clock.now() + PROBE_INTERVAL_MS;
+        this.shared.nextProbeAt = clock.now() + PROBE_INTERVAL_MS;
       }
     }
     return { ts: (await loadSafePoints(this.#conn, call)).txnSafePoint, isCollecting: true };
@@ -66,8 +70,10 @@ export interface SafePoints {
  * used if it is later.
  */
 export async function loadSafePoints(conn: PdConnection, call: PdCall): Promise<SafePoints> {
-  const { safePoint } = await conn.call(compact.PD_GetGCSafePoint, { header: conn.header }, call);
-  const savedSafePoint = await loadSavedSafePoint(conn, call);
+  const [{ safePoint }, savedSafePoint] = await Promise.all([
+    conn.call(compact.PD_GetGCSafePoint, { header: conn.header }, call),
+    loadSavedSafePoint(conn, call),
+  ]);
   return {
     txnSafePoint: (savedSafePoint > safePoint ? savedSafePoint : safePoint) as Timestamp,
     gcSafePoint: safePoint as Timestamp,
