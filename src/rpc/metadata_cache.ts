@@ -38,6 +38,11 @@ export class MetadataCache {
 /** A transport with a metadata cache that is shared by all clients created from the same factory. */
 export interface CachingTransport extends Transport {
   readonly metadataCache?: MetadataCache;
+  /**
+   * Whether a client is likely to close after a few requests. It then sends those without long-lived streams,
+   * which take a round trip to close.
+   */
+  readonly isShortLived?: boolean;
 }
 
 /** Shorter than the client's 15-second store refresh interval. */

@@ -18,7 +18,8 @@ import type { PdAddresses } from "./address.ts";
 import { serverAttributes } from "../../observe/tracer.ts";
 import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { errorOfStatus } from "../../rpc/grpc_status.ts";
-import type { HttpRequest, Metadata, Transport } from "../../rpc/transport.ts";
+import type { CachingTransport } from "../../rpc/metadata_cache.ts";
+import type { HttpRequest, Metadata } from "../../rpc/transport.ts";
 import { headerToError, parseHttpResponse, type PdHeaderError, withPdKind } from "../errors.ts";
 import { generatedMethod } from "../../../gen/lazy.ts";
 import type { CallScope } from "./call_scope.ts";
@@ -31,7 +32,7 @@ export interface PdConnectionConfig extends Settings {
   readonly endpoints: PdAddresses;
   readonly isTls: boolean;
   /** Carries gRPC calls unless `controlTransport` is set, and all HTTP requests. */
-  readonly transport: Transport;
+  readonly transport: CachingTransport;
   readonly idleDetector: IdleDetector | undefined;
   readonly tracing: Tracing | undefined;
   /** Lets followers serve region lookups. */

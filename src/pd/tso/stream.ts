@@ -29,8 +29,8 @@ export interface TsoHandlers {
 }
 
 export interface TsoStream {
-  /** Requests `count` timestamps. Responses arrive in request order. */
-  request(count: number): void;
+  /** Requests `count` timestamps, and half-closes the stream if `isLast`. Responses arrive in request order. */
+  request(count: number, isLast?: boolean): void;
   /** Half-closes a stream with no pending requests. A later `cancel()` does nothing. */
   end(): void;
   cancel(cause: unknown): void;
@@ -43,7 +43,7 @@ export function openTsoStream(conn: PdConnection, route: TsoRoute, handlers: Tso
   const close = (error: unknown): void => {
     if (isClosed) return;
     isClosed = true;
-    handlers.onClose(withPdKind(error));
+    handlers.onClose(withPdKind(error ?? endedError(route.address)));
   };
   const guardedHandlers: TsoHandlers = {
     onClose: close,
@@ -58,7 +58,10 @@ export function openTsoStream(conn: PdConnection, route: TsoRoute, handlers: Tso
   const open = conn.options.controlTransport === undefined ? openNativeStream : openConnectStream;
   const stream = open(conn, route, guardedHandlers);
   return {
-    request: (count) => stream.request(count),
+    request: (count, isLast) => {
+      stream.request(count);
+      if (isLast) stream.end();
+    },
     end: () => {
       isClosed = isEnded = true;
       stream.end();
@@ -85,7 +88,7 @@ function openNativeStream(conn: PdConnection, route: TsoRoute, handlers: TsoHand
       handlers.onResponse(response);
     },
     onClose: (status) =>
-      handlers.onClose(status.code === GRPC.OK ? endedError(address) : errorOfStatus(status, path, address)),
+      handlers.onClose(status.code === GRPC.OK ? undefined : errorOfStatus(status, path, address)),
   }, { deadline: Deadline.never(conn.environment.clock), metadata });
   return {
     // Only a few small messages are in flight, so no flow control is needed.

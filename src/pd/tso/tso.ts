@@ -13,7 +13,8 @@
 // The stream is in one of three states:
 //
 // - closed: initially and while the client is idle. The next batch opens one on the current route.
-// - open: a PD leader change drops it immediately; any other route change lets it drain first.
+// - open: a PD leader change drops it immediately; any other route change lets it drain first. The first
+//   streams of a short-lived client close after one response.
 // - recovering: after a stream error, or no response within `pdTimeoutMs`. Nothing is sent until the route is
 //   refreshed and the backoff has passed. A permanent error, such as a cluster ID mismatch, rejects all waiters.
 //
@@ -65,6 +66,8 @@ interface Batch {
 interface OpenStream {
   readonly rpc: TsoStream;
   readonly route: TsoRoute;
+  /** Whether the stream carries only one request, and is half-closed with it. */
+  readonly isOneShot: boolean;
   hasResponded: boolean;
 }
 
@@ -91,6 +94,7 @@ export class Tso {
    * timestamps may briefly lag behind.
    */
   #lastAllocator = "";
+  #openedStreams = 0;
   #isClosed = false;
 
   constructor(conn: PdConnection, source: TsoSource) {
@@ -156,7 +160,7 @@ export class Tso {
     if (typeof this.#flush === "object") this.#flush.cancel();
     if (this.#batches.length === 0) this.#endStream();
     this.#requeue();
-    this.#dropStream(closedError());
+    if (this.#stream !== undefined) this.#dropStream(closedError());
     this.#rejectAll(() => closedError());
     this.#deadlines.close();
   }
@@ -184,7 +188,7 @@ export class Tso {
     const { tsoBatchWaitMs, tsoFollowerProxy, tsoConcurrency } = this.#conn.options;
     // Allow only one batch in flight with batch waiting or follower proxying, since both exist to reduce the
     // request rate (`checkTSORPCConcurrency` of PD's Go client).
-    const isSerial = isDraining || tsoBatchWaitMs > 0 || tsoFollowerProxy;
+    const isSerial = isDraining || this.#stream?.isOneShot || tsoBatchWaitMs > 0 || tsoFollowerProxy;
     if (this.#batches.length >= (isSerial ? 1 : tsoConcurrency) || this.#flush !== undefined) {
       return;
     }
@@ -216,7 +220,7 @@ export class Tso {
       this.#onStreamError(error);
     });
     this.#batches.push({ waiters, timer, sentAt: this.#conn.environment.clock.now() });
-    stream.rpc.request(waiters.length);
+    stream.rpc.request(waiters.length, stream.isOneShot);
     this.#schedule();
   }
 
@@ -234,8 +238,13 @@ export class Tso {
   #open(): OpenStream {
     this.#conn.options.idleDetector?.touch();
     const route = this.#source.route();
+    const { transport, controlTransport } = this.#conn.options;
     const stream: OpenStream = {
       route,
+      // A follower responds asynchronously, and drops the response at the end of the request stream (`Tso()` in
+      // PD's `server/grpc_service.go`).
+      isOneShot: this.#openedStreams++ < ONE_SHOT_STREAMS && transport.isShortLived === true &&
+        !(controlTransport ?? route.service ?? route.isFollower),
       hasResponded: false,
       rpc: openTsoStream(this.#conn, route, {
         onResponse: (response) => this.#receive(response, stream),
@@ -287,6 +296,10 @@ export class Tso {
     this.#lastTs = timestampOf(response.physicalMs, response.logical);
     this.#latency.record({ ...batch, address: stream.route.address, isFirst: !stream.hasResponded });
     stream.hasResponded = true;
+    if (stream.isOneShot) {
+      stream.rpc.end();
+      this.#stream = undefined;
+    }
     batch.waiters.forEach((waiter, index) => {
       const timestamp = timestampOf(response.physicalMs, firstLogical + BigInt(index) * step);
       if (settle(waiter)) waiter.resolve(timestamp);
@@ -480,6 +493,8 @@ const ACTION = "get a timestamp";
 const MAX_BATCH = 10_000;
 /** The logical part of a timestamp has 18 bits. */
 const MAX_LOGICAL = 0x3ffffn;
+/** Enough for the start and commit timestamps of one transaction. */
+const ONE_SHOT_STREAMS = 2;
 const MAX_REGRESSIONS = 3;
 const MAX_IMMEDIATE_RETRIES = 3;
 const ROUTE_REFRESH_TIMEOUT_MS = 1_000;

@@ -37,7 +37,7 @@ interface PartialHeaderBlock {
 export class Connection implements Http2Peer, StreamHost {
   readonly remoteSettings = { maxConcurrentStreams: Infinity, initialWindowSize: INITIAL_WINDOW_BYTES };
   destroyed = false;
-  readonly #onOutput: () => void;
+  readonly #onOutput: (canWait?: boolean) => void;
   readonly #windowBytes: number;
   readonly #listeners: Partial<ConnectionListeners> = {};
   readonly #reader = new FrameReader();
@@ -46,7 +46,7 @@ export class Connection implements Http2Peer, StreamHost {
   /** Streams that may have DATA to send, in round-robin order. */
   readonly #sendingStreams = new Set<Stream>();
   /** Frames that are not flow-controlled. They precede all queued DATA. */
-  #controlFrames: Uint8Array[] = [new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")];
+  #controlFrames: Uint8Array[] = [PREFACE];
   #queuedAcks = 0;
   #block: PartialHeaderBlock | undefined;
   #hasSettings = false;
@@ -55,19 +55,26 @@ export class Connection implements Http2Peer, StreamHost {
   #unacknowledgedBytes = 0;
   #onPingAck: ((error: null) => void) | undefined;
 
-  /** @param onOutput called when output may be available from `takeOutput()`; not called for the preface */
-  constructor(windowBytes: number, onOutput: () => void) {
+  /**
+   * @param onOutput called when output may be available from `takeOutput()`, except for the preface. `canWait`
+   * is set for a SETTINGS or PING acknowledgement.
+   */
+  constructor(windowBytes: number, onOutput: (canWait?: boolean) => void) {
     this.#windowBytes = windowBytes;
     this.#onOutput = () => {};
-    const settings = [[ENABLE_PUSH, 0], [INITIAL_WINDOW_SIZE, windowBytes], [
-      MAX_HEADER_LIST_SIZE,
-      MAX_HEADER_BYTES,
-    ]];
-    const payload = settings.flatMap(([id = 0, value = 0]) => [0, id, ...uint32Bytes(value)]);
-    this.#send({ type: FRAME.SETTINGS, flags: 0, streamId: 0, payload: Uint8Array.from(payload) });
+    const payload = new Uint8Array([
+      ...setting(ENABLE_PUSH, 0),
+      ...setting(INITIAL_WINDOW_SIZE, windowBytes),
+      ...setting(MAX_HEADER_LIST_SIZE, MAX_HEADER_BYTES),
+    ]);
+    this.#send({ type: FRAME.SETTINGS, flags: 0, streamId: 0, payload });
     // An increment of 0 is a protocol error.
     if (windowBytes > INITIAL_WINDOW_BYTES) this.#sendWindowUpdate(0, windowBytes - INITIAL_WINDOW_BYTES);
     this.#onOutput = onOutput;
+  }
+
+  get streams(): number {
+    return this.#streams.size;
   }
 
   /** Sets the listener for an event, replacing any previous one. */
@@ -231,11 +238,12 @@ export class Connection implements Http2Peer, StreamHost {
     const block = this.#block ??= { first: frame, parts: [], bytes: 0 };
     // Count frame headers toward the limit too, so that a flood of empty CONTINUATION frames is bounded.
     assertHeaderListSize(block.bytes += FRAME_HEADER_BYTES + fragment.length);
-    block.parts.push(fragment.slice());
-    if ((frame.flags & FLAG.END_HEADERS) === 0) return;
+    if ((frame.flags & FLAG.END_HEADERS) === 0) return void block.parts.push(fragment.slice());
     this.#block = undefined;
     // Decode even if the stream is closed, because the block updates the HPACK dynamic table.
-    const fields = this.#hpack.decode(joinBytes(block.parts));
+    const fields = this.#hpack.decode(
+      block.first === frame ? fragment : joinBytes([...block.parts, fragment]),
+    );
     this.#streams.get(frame.streamId)?.receiveHeaders(fields, block.first.flags);
   }
 
@@ -270,7 +278,7 @@ export class Connection implements Http2Peer, StreamHost {
 
   #adjustWindow(stream: Stream, bytes: number): void {
     stream.sendWindow = checkedWindow(stream.sendWindow + bytes);
-    this.wake(stream);
+    if (stream.writableLength > 0) this.wake(stream);
   }
 
   #onGoaway(code: number, lastStreamId: number): void {
@@ -297,8 +305,12 @@ export class Connection implements Http2Peer, StreamHost {
 
   #send(frame: Frame): void {
     this.#controlFrames.push(encodeFrameHeader(frame, frame.payload.length), frame.payload);
-    this.#onOutput();
+    this.#onOutput(frame.flags === FLAG.ACK);
   }
+}
+
+function setting(id: number, value: number): number[] {
+  return [0, id, value >>> 24, value >>> 16, value >>> 8, value];
 }
 
 function checkedWindow(bytes: number): number {
@@ -326,6 +338,7 @@ const FRAME_RULES: Readonly<Record<number, FrameRule>> = {
   [FRAME.WINDOW_UPDATE]: { scope: "both", isValidLength: (length) => length === 4 },
 };
 
+const PREFACE = /* @__PURE__ */ new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 const MAX_31_BITS = 0x7fff_ffff;
 const INITIAL_WINDOW_BYTES = 65_535;
 const MAX_QUEUED_ACKS = 10_000;

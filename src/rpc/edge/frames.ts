@@ -88,10 +88,10 @@ export class FrameReader {
 
 /** Encodes the header of a frame whose payload has `length` bytes. */
 export function encodeFrameHeader(
-  { type, flags, streamId }: Omit<Frame, "payload">,
+  { type, flags, streamId: id }: Omit<Frame, "payload">,
   length: number,
 ): Uint8Array {
-  return Uint8Array.of(length >>> 16, length >>> 8, length, type, flags, ...uint32Bytes(streamId));
+  return Uint8Array.of(length >>> 16, length >>> 8, length, type, flags, id >>> 24, id >>> 16, id >>> 8, id);
 }
 
 /** Returns a payload without its padding (RFC 9113 6.1). */

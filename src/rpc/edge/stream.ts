@@ -113,19 +113,20 @@ export class Stream implements Http2Stream {
 
   receiveHeaders(fields: readonly HeaderField[], flags: number): void {
     const isLast = (flags & END_STREAM) !== 0;
-    const headerMap: Record<string, string> = Object.create(null);
+    const headerMap: Record<string, string | number> = {};
     for (const [name, value] of fields) {
-      headerMap[name] = name in headerMap ? `${headerMap[name]}, ${value}` : value;
+      headerMap[name] = Object.hasOwn(headerMap, name) ? `${headerMap[name]}, ${value}` : value;
     }
     const status = headerMap[":status"];
     if (this.#hasResponse) {
       if (!isLast || status !== undefined) return this.close(H2_ERROR.PROTOCOL_ERROR);
       this.#listeners.trailers?.(headerMap);
-    } else if (!/^[1-9]\d\d$/.test(status ?? "")) {
+    } else if (!/^[1-9]\d\d$/.test(`${status}`)) {
       return this.close(H2_ERROR.PROTOCOL_ERROR);
     } else if (Number(status) >= 200) {
       this.#hasResponse = true;
-      this.#listeners.response?.({ ...headerMap, ":status": Number(status) }, flags);
+      headerMap[":status"] = Number(status);
+      this.#listeners.response?.(headerMap, flags);
     }
     if (isLast) this.#onPeerEnd();
   }

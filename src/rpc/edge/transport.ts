@@ -6,14 +6,20 @@ import {
   type Http2TransportOptions,
 } from "../http2/transport.ts";
 import { MetadataCache } from "../metadata_cache.ts";
-import type { Transport } from "../transport.ts";
+import type { Metadata, Transport } from "../transport.ts";
 import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 import { exchangeOverStreams } from "./http1.ts";
-import { microtask } from "../../async/time/clock.ts";
+import { microtask, systemClock, type Timer } from "../../async/time/clock.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost, toConnectionLost } from "../http2/connection_lost.ts";
-import { type DialConfig, type DialListener, H2_ERROR, type PendingDial } from "../http2/connector.ts";
+import {
+  type DialConfig,
+  type DialListener,
+  H2_ERROR,
+  type Http2Stream,
+  type PendingDial,
+} from "../http2/connector.ts";
 import { peerClosedError, STAGE_TIMEOUT_MESSAGES } from "../http2/dial.ts";
 import { describePeer } from "../http2/sniff.ts";
 import { Connection } from "./connection.ts";
@@ -33,7 +39,8 @@ export function streamTransport(dial: Dialer): (options?: Http2TransportOptions)
     throw new TypeError("Cannot create the transport: expected a dial function");
   }
   const metadataCache = new MetadataCache();
-  return (options = {}) => Object.assign(createStreamTransport(dial, options), { metadataCache });
+  return (options = {}) =>
+    Object.assign(createStreamTransport(dial, options), { metadataCache, isShortLived: true });
 }
 
 export function createStreamTransport(dial: Dialer, options: Http2TransportOptions): Http2Transport {
@@ -52,6 +59,10 @@ class StreamDial implements PendingDial {
   #stage: keyof typeof STAGE_TIMEOUT_MESSAGES = "preparing";
   #channel: Channel | undefined;
   #isFlushing = false;
+  /** Whether idle I/O is deferred; see `#defer()`. */
+  #defers = false;
+  #deferTimer: Timer | undefined;
+  #resumeReading: (() => void) | undefined;
   /** The first received bytes, to identify a peer that does not speak HTTP/2. */
   #firstBytes: Uint8Array = new Uint8Array(0);
 
@@ -60,7 +71,10 @@ class StreamDial implements PendingDial {
     { dialConfig, listener }: { readonly dialConfig: DialConfig; readonly listener: DialListener },
   ) {
     this.#config = dialConfig;
-    this.#connection = new Connection(dialConfig.limits.windowBytes, () => this.#scheduleFlush());
+    this.#connection = new Connection(
+      dialConfig.limits.windowBytes,
+      (canWait) => canWait && this.#defers ? this.#defer() : this.#scheduleFlush(),
+    );
     this.#listener = listener;
     this.#connection.on("remoteSettings", () => this.#onSettings());
     this.#run(dial).catch((error) => this.#fail(error));
@@ -72,6 +86,11 @@ class StreamDial implements PendingDial {
 
   describeStage(): string {
     return STAGE_TIMEOUT_MESSAGES[this.#stage];
+  }
+
+  request(headers: Metadata): Http2Stream {
+    this.#defers = true;
+    return this.#connection.request(headers);
   }
 
   async #run(dial: Dialer): Promise<void> {
@@ -91,6 +110,10 @@ class StreamDial implements PendingDial {
       const freeBytes = SNIFF_BYTES - this.#firstBytes.length;
       if (freeBytes > 0) this.#firstBytes = concatBytes(this.#firstBytes, chunk.subarray(0, freeBytes));
       this.#connection.receive(chunk);
+      if (!this.#defers || this.#connection.streams > 0) continue;
+      this.#defer();
+      await new Promise<void>((resolve) => this.#resumeReading = resolve);
+      if (signal.aborted) return;
     }
     throw peerClosedError();
   }
@@ -113,7 +136,18 @@ class StreamDial implements PendingDial {
     });
   }
 
+  /**
+   * Postpones an acknowledgement, or the read of a connection without streams, until the next request or
+   * `DEFER_MS`. A short-lived client usually closes first, which saves a write and a cancelled read.
+   */
+  #defer(): void {
+    this.#deferTimer ??= systemClock.timer(DEFER_MS, () => this.#scheduleFlush());
+  }
+
   #scheduleFlush(): void {
+    this.#deferTimer?.cancel();
+    this.#deferTimer = undefined;
+    this.#resumeReading?.();
     const channel = this.#channel;
     if (this.#isFlushing || channel === undefined) return;
     this.#isFlushing = true;
@@ -123,6 +157,8 @@ class StreamDial implements PendingDial {
   /** Keeps one write in flight. Unsent data stays in the streams, which propagates backpressure. */
   async #flush(channel: Channel): Promise<void> {
     try {
+      // Wait for a TSO request, which follows the other requests of a transaction's start by a microtask.
+      await undefined;
       for (let bytes; !this.#abort.signal.aborted && (bytes = this.#connection.takeOutput());) {
         await channel.write(bytes);
       }
@@ -157,3 +193,4 @@ class StreamDial implements PendingDial {
 }
 
 const SNIFF_BYTES = 64;
+const DEFER_MS = 10;

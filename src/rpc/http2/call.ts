@@ -94,6 +94,10 @@ export class Http2Call implements WireStream, SubchannelWaiter, SessionCall {
     return this.#isHalfClosed && this.#options.deadline.at === Infinity;
   }
 
+  get isRead(): boolean {
+    return READ_PATH.test(this.#config.path);
+  }
+
   sendChunks(chunks: readonly Uint8Array[]): boolean {
     return this.send(new Chunks(chunks));
   }
@@ -350,7 +354,7 @@ export class Http2Call implements WireStream, SubchannelWaiter, SessionCall {
     if (this.#isFinished) return;
     const { deadline } = this.#options;
     const isTimeout = !deadline.isAborted && TikvError.is(cause) && cause.kind === "timeout";
-    const dialStage = this.#stream === undefined ? this.#subchannel.dialStage : undefined;
+    const dialStage = (this.#session ?? this.#subchannel).dialStage;
     const timeoutMessage = dialStage === undefined ? "deadline exceeded" : `deadline exceeded, ${dialStage}`;
     const status: WireStatus = {
       code: isTimeout ? GRPC.DEADLINE_EXCEEDED : GRPC.CANCELLED,
@@ -398,6 +402,8 @@ function resetCodeName(code: number): string {
   return RESET_NAMES[code] ?? `code ${code}`;
 }
 
+/** The reads that a new client starts with: PD's members, and point reads. */
+const READ_PATH = /\/(GetMembers|(Kv|Raw)(Batch)?Get)$/;
 const COALESCE_BYTES = MIN_CHUNK_BYTES;
 const MISSING_STATUS = "Invalid response: it ended without a gRPC status";
 const NO_STATUS = { code: -1, message: "" };

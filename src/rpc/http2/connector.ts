@@ -58,6 +58,8 @@ export interface PendingDial {
   cancel(): void;
   /** Describes the pending dial stage, for use at the start of a timeout message. */
   describeStage(): string;
+  /** Opens a stream that is sent with the connection preface, before the peer's SETTINGS (RFC 9113 3.4). */
+  request?(headers: Metadata): Http2Stream;
 }
 
 /** A connection on which the peer's SETTINGS have arrived. */

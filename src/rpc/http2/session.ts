@@ -25,6 +25,8 @@ export interface SessionCall {
   onOpen(stream: Http2Stream): void;
   /** The stream could not be opened because the session was closing. Nothing was sent. */
   onOpenFailed(): void;
+  /** The dial failed after the call's stream was opened early. */
+  reject(connectionError: ConnectionLost, connection: ConnectionId): void;
   /** The connection was lost; the stream delivers nothing more. */
   onLost(connectionError: ConnectionLost): void;
   /** The peer raised its initial window after this stream opened. */
@@ -118,6 +120,11 @@ export class Http2ClientSession {
     return this.#state.t === "connecting" ? this.#state.dial.describeStage() : undefined;
   }
 
+  /** Whether `open()` works although the dial is pending. */
+  get canOpenEarly(): boolean {
+    return this.#state.t === "connecting" && this.#state.dial.request !== undefined;
+  }
+
   get streams(): number {
     return this.#calls.size;
   }
@@ -153,10 +160,12 @@ export class Http2ClientSession {
 
   /** Opens a stream, after `canOpen()`. Returns false if the session turns out to be closing. */
   open(call: SessionCall, headers: Metadata): boolean {
-    if (this.#state.t !== "ready") return false;
-    let stream: Http2Stream | Promise<Http2Stream>;
+    const state = this.#state;
+    let stream: Http2Stream | Promise<Http2Stream> | undefined;
     try {
-      stream = this.#state.opener.request(headers);
+      if (state.t === "ready") stream = state.opener.request(headers);
+      else if (state.t === "connecting") stream = state.dial.request?.(headers);
+      if (stream === undefined) return false;
     } catch {
       // The runtime detected the close or a GOAWAY before emitting its event.
       this.drain("the connection was about to close");
@@ -175,7 +184,7 @@ export class Http2ClientSession {
     if (!this.#calls.delete(call)) return;
     if (this.#calls.size === 0) {
       this.#lastUsedAt = this.#clock.now();
-      if (this.#state.t === "draining") return this.close(drainedError());
+      if (this.#state.t === "draining") return this.close(DRAINED);
       this.#scheduleWake(this.#config.limits.idleCloseMs);
     }
     if (wasFull && this.#state.t === "ready") this.#owner.onCapacity(this);
@@ -202,7 +211,7 @@ export class Http2ClientSession {
   drain(reason: string): void {
     if (this.#state.t !== "ready") return;
     this.#transition({ ...this.#state, t: "draining" }, reason);
-    if (this.#calls.size === 0) this.close(drainedError());
+    if (this.#calls.size === 0) this.close(DRAINED);
   }
 
   /**
@@ -227,6 +236,8 @@ export class Http2ClientSession {
     if (state.t === "connecting") {
       state.timer.cancel();
       state.dial.cancel();
+      for (const call of this.#calls) call.reject(connectionError, this.id);
+      this.#calls.clear();
       return;
     }
     const destroy = (): void => {
@@ -273,7 +284,8 @@ export class Http2ClientSession {
     });
     this.#lastReadAt = this.#lastUsedAt = this.#clock.now();
     this.#transition({ t: "ready", h2, opener, socket }, undefined);
-    this.#scheduleWake(this.#config.limits.idleCloseMs);
+    const { pingIntervalMs, idleCloseMs } = this.#config.limits;
+    this.#scheduleWake(this.#calls.size > 0 ? pingIntervalMs : idleCloseMs);
   }
 
   #applySettings(h2: Http2Peer): void {
@@ -359,6 +371,5 @@ const LINGER_MS = 100;
 /** Extra time for a ping acknowledgement, enough for one turn of the event loop. */
 const GRACE_MS = 5;
 
-function drainedError(): ConnectionLost {
-  return new ConnectionLost("the connection was closed after its last call");
-}
+/** Shared, because capturing a stack trace is expensive and no call receives this error. */
+const DRAINED = /* @__PURE__ */ new ConnectionLost("the connection was closed after its last call");

@@ -9,6 +9,11 @@ import type { SessionConfig, SessionOwner } from "./session.ts";
 import { Http2ClientSession } from "./session.ts";
 
 export interface SubchannelWaiter {
+  /**
+   * Whether the call may be sent before the connection is established. It must be a read, because a failed
+   * dial is reported as not executed.
+   */
+  readonly isRead?: boolean;
   /** Called when the call is queued. `start()` or `reject()` follows later. */
   onQueued?(): void;
   /**
@@ -102,8 +107,9 @@ export class Subchannel implements SessionOwner {
       waiter.reject(this.#lastFailure.connectionError, this.#lastFailure.id);
     } else {
       this.#waiters.add(waiter);
-      waiter.onQueued?.();
-      this.#dial();
+      const dialing = this.#dial();
+      if (dialing.canOpenEarly && waiter.isRead && this.#waiters.delete(waiter)) waiter.start(dialing);
+      else waiter.onQueued?.();
     }
   }
 
@@ -175,7 +181,7 @@ export class Subchannel implements SessionOwner {
     } else if (this.#waiters.size > 0) this.#dial();
   }
 
-  #dial(): void {
+  #dial(): Http2ClientSession {
     const session = new Http2ClientSession(this.#config.sessionConfig(), this);
     this.#currentSession = session;
     this.#sessions.add(session);
@@ -183,6 +189,7 @@ export class Subchannel implements SessionOwner {
     const { address, observer, watchDial } = this.#config;
     observer({ type: "connection", address, state: "connecting", connection: session.id.version });
     if (watchDial !== undefined) this.#dialCallbacks.set(session, watchDial(address));
+    return session;
   }
 
   #onDialFailed(session: Http2ClientSession, connectionError: ConnectionLost): void {

@@ -156,7 +156,9 @@ class PooledTransport implements Http2Transport {
    * address's subchannels are dropped.
    */
   #version = 0;
-  readonly #closing = new AbortController();
+  #isClosed = false;
+  /** Cancels the plain HTTP requests. Created by the first one. */
+  #httpAbort: AbortController | undefined;
 
   constructor(options: Http2TransportOptions, connector: Connector) {
     this.#options = options;
@@ -214,7 +216,7 @@ class PooledTransport implements Http2Transport {
     const subchannel = this.#getSubchannel(endpoint);
     const gzip = endpoint.kind === "store" ? this.#gzip : undefined;
     const call = new Http2Call(subchannel, { ...this.#callDefaults, path, gzip }, handlers, options);
-    if (this.#closing.signal.aborted) call.reject(clientClosedError(), undefined);
+    if (this.#isClosed) call.reject(CLIENT_CLOSED, undefined);
     else subchannel.submit(call);
     return call;
   }
@@ -230,7 +232,9 @@ class PooledTransport implements Http2Transport {
         tls: this.#tls,
         headers: { "user-agent": userAgent, ...options.metadata },
         maxBodyBytes: options.maxMessageBytes ?? maxMessageBytes,
-        closing: this.#closing.signal,
+        closing: this.#isClosed
+          ? AbortSignal.abort(CLIENT_CLOSED)
+          : (this.#httpAbort ??= new AbortController()).signal,
         connector: this.#connector,
       },
       request,
@@ -240,7 +244,7 @@ class PooledTransport implements Http2Transport {
 
   async connect(endpoint: Endpoint, deadline: Deadline): Promise<void> {
     deadline.throwIfExpired(`connect to ${endpoint.address}`);
-    if (this.#closing.signal.aborted) throw closedError();
+    if (this.#isClosed) throw closedError();
     const subchannel = this.#getSubchannel(endpoint);
     await new Promise<void>((resolve, reject) => {
       const waiter = {
@@ -287,10 +291,10 @@ class PooledTransport implements Http2Transport {
   }
 
   async close(): Promise<void> {
-    const connectionError = clientClosedError();
-    this.#closing.abort(connectionError);
+    this.#isClosed = true;
+    this.#httpAbort?.abort(CLIENT_CLOSED);
     for (const subchannels of this.#subchannels.values()) {
-      for (const subchannel of subchannels) subchannel.close(connectionError);
+      for (const subchannel of subchannels) subchannel.close(CLIENT_CLOSED);
     }
     this.#subchannels.clear();
     await this.#sockets.allClosed();
@@ -379,9 +383,10 @@ function closedError(): TikvError {
   return new TikvError("closed", "Cannot send the request: the client is closed");
 }
 
-function clientClosedError(): ConnectionLost {
-  return new ConnectionLost("the client is closed", { cause: closedError() });
-}
+/** Shared, because capturing a stack trace is expensive. Each call wraps it in an error of its own. */
+const CLIENT_CLOSED = /* @__PURE__ */ new ConnectionLost("the client is closed", {
+  cause: /* @__PURE__ */ closedError(),
+});
 
 /**
  * The minimum ping interval for PD. It uses etcd's gRPC server, which closes connections that ping more often

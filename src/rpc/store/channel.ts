@@ -22,7 +22,7 @@ import { AttemptRecord, type RequestTrace, type RpcEvent } from "../attempt_reco
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
-import type { Transport } from "../transport.ts";
+import type { CachingTransport } from "../metadata_cache.ts";
 import { HungRequests, type PendingRequest } from "./hung_requests.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
@@ -30,7 +30,7 @@ import type { Observer } from "../../observe/events.ts";
 import { type MeasuredResponse, readCostOf, serverTimeMsOf } from "../commands/exec_details.ts";
 
 export interface ChannelDeps extends Recorders {
-  readonly transport: Transport;
+  readonly transport: CachingTransport;
   readonly limits: BatchLimits;
   readonly maxRequestBytes: number;
   readonly onHealthFeedback: ((address: string, report: HealthFeedback) => void) | undefined;
@@ -70,7 +70,7 @@ export class StoreChannel implements StreamPoolOwner {
   readonly #deps: ChannelDeps;
   /** Keyed by size class and forwarded host; "" is for small, direct commands. */
   readonly #pools = new Map<string, BatchStreamPool>();
-  readonly #directPool: BatchStreamPool;
+  #directPool: BatchStreamPool | undefined;
   #isBatchUnsupported = false;
   // Commands that the store does not implement. They are sent as unary calls, because in a batch they would
   // end the whole stream.
@@ -89,7 +89,6 @@ export class StoreChannel implements StreamPoolOwner {
   constructor(address: string, deps: ChannelDeps) {
     this.address = address;
     this.#deps = deps;
-    this.#directPool = this.#getOrCreatePool("", undefined);
   }
 
   send(request: ChannelRequest): Promise<unknown> {
@@ -279,9 +278,12 @@ export class StoreChannel implements StreamPoolOwner {
 
   /** Selects the batch streams for a request of `size` bytes; undefined if it should be a unary call. */
   #selectPool({ command, forwardedHost }: ChannelRequest, size: number): BatchStreamPool | undefined {
+    const isSequentialStart = this.#pools.size + this.#unaryInFlight === 0 &&
+      this.#unaryCalls < FIRST_UNARY_CALLS;
+    if (isSequentialStart && this.#deps.transport.isShortLived && command.path !== "") return undefined;
     if (size <= MAX_SMALL_BYTES || command.path === "") {
       return forwardedHost === undefined
-        ? this.#directPool
+        ? this.#directPool ??= this.#getOrCreatePool("", undefined)
         : this.#getOrCreatePool(forwardedHost, forwardedHost);
     }
     if (size > MAX_BATCH_BYTES || this.#deps.transport.mayStall?.(this.address) === true) return undefined;
@@ -489,3 +491,6 @@ const PROBE_TIMEOUT_MS = 1_000;
 
 /** HTTP/2's initial stream window. A larger request may block its stream while it waits for a window update. */
 const MAX_SMALL_BYTES = 65_535;
+
+/** A short-lived client sends this many sequential commands as unary calls: enough for a small transaction. */
+const FIRST_UNARY_CALLS = 4;
