@@ -17,6 +17,7 @@ import type * as plan from "../../src/plan/mod.ts";
 import type * as playground from "../../src/playground/mod.ts";
 import { fault, ManualClock, Playground } from "../../src/playground/mod.ts";
 import type * as edge from "../../src/rpc/edge/mod.ts";
+import { startVirtualCluster } from "../helpers/virtual_cluster.ts";
 
 type Same<A, B> = [A, B] extends [B, A] ? true : false;
 
@@ -190,10 +191,10 @@ test("an rpc event has both `receivedBytes` and `answerBytes`, and metrics accep
 });
 
 test("an error's context lists its backoffs in both `waits` and the deprecated `causes`", async () => {
-  await using cluster = await Playground.start();
-  await using client = await connect(cluster);
+  await using fixture = await startVirtualCluster();
+  const { cluster, client, clock } = fixture;
   cluster.faults.add({ method: "RawGet", times: 1_000 }, fault.staleCommand());
-  const error = await client.raw.get("a", { timeoutMs: 300 }).catch((error) => error);
+  const error = await clock.run(client.raw.get("a", { timeoutMs: 300 })).catch((error) => error);
   assert.ok(error.context.waits.length > 0);
   assert.equal(error.context.causes, error.context.waits);
   const waits = [{ reason: "regionMiss", count: 1, waitedMs: 2 }];

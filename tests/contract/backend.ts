@@ -7,6 +7,7 @@ import { test } from "node:test";
 import type { Client, ConnectOptions, KeyInput } from "../../mod.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { sharding } from "../helpers/shard.ts";
+import { TimeoutClock } from "../helpers/timeout_clock.ts";
 import { forceTwoPhaseCommit } from "../helpers/force_2pc.ts";
 
 /** Optional cluster capabilities and their meaning. */
@@ -124,6 +125,8 @@ export interface Fixture {
   /** A unique key prefix that isolates the test on a shared cluster. */
   readonly prefix: string;
   readonly cluster: OpenCluster;
+  /** The clock of the test's clients. */
+  readonly clock: TimeoutClock;
   /** Connects another client, which is closed when the test ends. */
   connect(options?: ConnectOptions): Promise<Client>;
 }
@@ -176,7 +179,8 @@ async function runTest(
   const { connect } = await import("../../mod.ts");
   const cluster = await backend.open();
   const clients: Client[] = [];
-  const environment = countingEnvironment(cluster.options.environment);
+  const clock = new TimeoutClock(cluster.options.environment);
+  const environment = countingEnvironment(clock.environment);
   const open = async (overrides: ConnectOptions = {}): Promise<Client> => {
     const client = await connect(cluster.target, { ...cluster.options, environment, ...overrides });
     clients.push(client);
@@ -190,7 +194,7 @@ async function runTest(
     const prefix = `t${runId}${nextPrefix++}/`;
     // `needs` has been checked, so every control that the test uses is defined.
     const control = cluster.control as Required<ClusterControl>;
-    await body({ client, control, prefix, cluster, connect: open });
+    await body({ client, control, prefix, cluster, clock, connect: open });
     await Promise.all(clients.map((openClient) => openClient.close()));
     await assertNoTimers(environment);
     assert.deepEqual(cluster.leaks(), []);

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { createMetrics } from "../../src/metrics/mod.ts";
 import { type Client, connect, type ConnectOptions, type Observer } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
+import { TimeoutClock } from "../helpers/timeout_clock.ts";
 import { until } from "../helpers/until.ts";
 
 interface Panel {
@@ -75,13 +76,16 @@ test("every dashboard query matches a series that the client exports", async () 
 interface ObservedCluster extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
+  readonly clock: TimeoutClock;
 }
 
 /** Starts a playground on TCP ports and a client that reports to `observe`. */
 async function startObserved(observe: Observer, options: ConnectOptions = {}): Promise<ObservedCluster> {
   const cluster = await Playground.start({ stores: 3, ports: {}, apiVersion: 2, splitKeys: ["k3", "k6"] });
   for (const { id } of cluster.stores()) cluster.labelStore(id, { zone: id === 1n ? "a" : "b" });
+  const clock = new TimeoutClock();
   const client = await connect([...cluster.pdAddresses], {
+    environment: clock.environment,
     apiVersion: 2,
     labels: { zone: "a" },
     localLatches: 64,
@@ -92,6 +96,7 @@ async function startObserved(observe: Observer, options: ConnectOptions = {}): P
   return {
     cluster,
     client,
+    clock,
     async [Symbol.asyncDispose](): Promise<void> {
       await client.close();
       await cluster.close();
@@ -122,7 +127,7 @@ async function runWorkload(client: Client, round: number): Promise<void> {
 }
 
 /** Causes region errors, slow scores, a timeout and a lock wait. */
-async function injectFaults({ cluster, client }: ObservedCluster): Promise<void> {
+async function injectFaults({ cluster, client, clock }: ObservedCluster): Promise<void> {
   const faults = [fault.epochNotMatch(), fault.notLeader(), fault.staleCommand()];
   for (const effect of faults) {
     using _faultRule = cluster.faults.add({ method: "RawGet", times: 1 }, effect);
@@ -130,8 +135,12 @@ async function injectFaults({ cluster, client }: ObservedCluster): Promise<void>
   }
   for (const { id } of cluster.stores()) cluster.setSlowScore(id, 10);
   await client.raw.get("k1");
-  using _dropRule = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(80));
-  await client.raw.get("k1", { timeoutMs: 40 }).catch(() => {});
+  using delayRule = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(80));
+  const timeoutMs = 40;
+  await clock.expire(() => client.raw.get("k1", { timeoutMs }), {
+    timeoutMs,
+    isReady: () => delayRule.hits > 0,
+  }).catch(() => {});
   // Make a writer wait for another transaction's lock.
   const holder = await client.begin({ mode: "pessimistic" });
   await holder.getForUpdate("k1");

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { connect, type ConnectOptions } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { hasKind } from "../helpers/error_kind.ts";
+import { withVirtualCluster } from "../helpers/virtual_cluster.ts";
 
 async function withClient(
   options: ConnectOptions,
@@ -25,8 +26,8 @@ async function withClient(
 const HANGING_INTERCEPTOR: ConnectOptions = { interceptors: [() => new Promise<never>(() => {})] };
 
 test("[RPC-021] a call times out even if an interceptor never settles", async () => {
-  await withClient(HANGING_INTERCEPTOR, async (client) => {
-    // Long enough for the requests to reach the interceptor on a loaded machine.
+  await withVirtualCluster(async ({ open }) => {
+    const client = await open(HANGING_INTERCEPTOR);
     await assert.rejects(client.raw.get("k", { timeoutMs: 300 }), hasKind("timeout"));
     await assert.rejects(client.raw.put("k", "v", { timeoutMs: 300 }), hasKind("undetermined"));
   });

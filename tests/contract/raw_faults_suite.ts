@@ -109,18 +109,20 @@ export function rawFaultsSuite(backend: Backend): void {
     {
       needs: ["faults"],
     },
-    async ({ client, prefix, control }) => {
+    async ({ client, prefix, control, clock }) => {
       const raw = client.raw.sub(prefix);
       await raw.get("k");
-      control.fail("RawGet", "drop-response", { times: 1 });
-      const error = await rejectsKind(raw.get("k", { timeoutMs: 30 }), "timeout");
+      const options = { timeoutMs: 1_000 };
+      const timeOut = (method: string, call: () => Promise<unknown>): Promise<unknown> => {
+        control.fail(method, "drop-response", { times: 1 });
+        const before = control.calls(method);
+        return clock.expire(call, { ...options, isReady: () => control.calls(method) > before });
+      };
+      const error = await rejectsKind(timeOut("RawGet", () => raw.get("k", options)), "timeout");
       assert.equal(error.context.operation, "raw.get");
-      control.fail("RawPut", "drop-response", { times: 1 });
-      await rejectsKind(raw.put("k", "v", { timeoutMs: 30 }), "undetermined");
-      control.fail("RawBatchPut", "drop-response", { times: 1 });
-      await rejectsKind(raw.batchPut([["k", "v"]], { timeoutMs: 30 }), "undetermined");
-      control.fail("RawPut", "drop-response", { times: 1 });
-      await rejectsKind(raw.with({ timeoutMs: 30 }).put("k", "v"), "undetermined");
+      await rejectsKind(timeOut("RawPut", () => raw.put("k", "v", options)), "undetermined");
+      await rejectsKind(timeOut("RawBatchPut", () => raw.batchPut([["k", "v"]], options)), "undetermined");
+      await rejectsKind(timeOut("RawPut", () => raw.with(options).put("k", "v")), "undetermined");
       await assertUsable(raw);
     },
   );
@@ -184,22 +186,25 @@ export function rawFaultsSuite(backend: Backend): void {
     backend,
     "[BO-001] [BO-003] [REG-056] [REG-072] calls to a leaderless region fail at their deadline",
     {
-      needs: ["leaders", "leaderless"],
+      needs: ["leaders", "leaderless", "faults"],
     },
-    async ({ client, prefix, control }) => {
+    async ({ client, prefix, control, clock }) => {
       const raw = client.raw.sub(prefix);
       await raw.put("k", "v");
       await control.dropLeader(`${prefix}k`);
       const options = { timeoutMs: 150 };
-      const calls: (() => Promise<unknown>)[] = [
-        () => raw.get("k", options),
-        () => raw.put("k", "v", options),
-        () => raw.batchGet(["k"], options),
-        () => raw.scan({}, options).toArray(),
-        () => raw.deleteRange({}, options),
-      ];
-      for (const call of calls) {
-        const error = await rejectsKind(call(), "region-unavailable", "timeout", "undetermined");
+      const calls: Record<string, () => Promise<unknown>> = {
+        RawGet: () => raw.get("k", options),
+        RawPut: () => raw.put("k", "v", options),
+        RawBatchGet: () => raw.batchGet(["k"], options),
+        RawScan: () => raw.scan({}, options).toArray(),
+        RawDeleteRange: () => raw.deleteRange({}, options),
+      };
+      for (const [method, call] of Object.entries(calls)) {
+        const before = control.calls(method);
+        // The deadline passes after at least one retry.
+        const result = clock.expire(call, { ...options, isReady: () => control.calls(method) > before + 1 });
+        const error = await rejectsKind(result, "region-unavailable", "timeout", "undetermined");
         assert.equal(error.retry === "call" || error.kind === "undetermined", true);
         assert.ok((error.context.attempts ?? 0) > 0);
       }

@@ -273,11 +273,18 @@ export function txnOptionsSuite(backend: Backend): void {
       });
       await rejectsKind(missingAwait, "misuse");
       let leakedTxn: Transaction | undefined;
-      const hangingTxn = fixture.client.transaction(async (txn) => {
+      let isLocked = false;
+      const lockAndHang = async (txn: Transaction): Promise<void> => {
         leakedTxn = txn;
         await txn.sub(fixture.prefix).lock(["a"]);
+        isLocked = true;
         await new Promise(() => {});
-      }, { mode: "pessimistic", timeoutMs: 200 });
+      };
+      const timeoutMs = 1_000;
+      const hangingTxn = fixture.clock.expire(
+        () => fixture.client.transaction(lockAndHang, { mode: "pessimistic", timeoutMs }),
+        { timeoutMs, isReady: () => isLocked },
+      );
       await rejectsKind(hangingTxn, "timeout");
       await untilUnlocked(fixture);
       assert.ok(leakedTxn !== undefined);

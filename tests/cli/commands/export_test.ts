@@ -45,6 +45,9 @@ class Fixture implements AsyncDisposable {
   }
 }
 
+/** A status that the client does not retry. */
+const FATAL_FAULT = fault.grpcStatus(GRPC.PERMISSION_DENIED);
+
 function rows(count: number, value = "v"): [string, string][] {
   return Array.from(
     { length: count },
@@ -100,8 +103,8 @@ test("an interrupted export resumes at its snapshot despite later writes and GC"
   await source.put(rows(3_000, "old"));
   const expected = await source.checksum();
   for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
-    const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-    const stoppedResult = await source.txn("export", file(name), "--timeout-ms", "500");
+    const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, FATAL_FAULT);
+    const stoppedResult = await source.txn("export", file(name));
     rule.remove();
     assert.equal(stoppedResult.code, 3);
     const [, savedCount = ""] =
@@ -273,8 +276,8 @@ test("--resume rejects an export from another cluster or keyspace", async () => 
   await using other = await Fixture.open("v2");
   await source.put(rows(3_000));
   const path = file("a.csv");
-  const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-  await source.txn("export", path, "--timeout-ms", "500");
+  const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, FATAL_FAULT);
+  await source.txn("export", path);
   rule.remove();
   const before = await readFile(path);
   const rejected = await other.txn("export", path, "--resume");
@@ -288,8 +291,8 @@ test("--resume rejects an export from another cluster or keyspace", async () => 
 
   await other.put(rows(3_000));
   await other.cluster.createKeyspace("second");
-  const stop = other.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-  await other.txn("export", path, "--replace", "--timeout-ms", "500");
+  const stop = other.cluster.faults.add({ method: "KvScan", skip: 2 }, FATAL_FAULT);
+  await other.txn("export", path, "--replace");
   stop.remove();
   const otherKeyspaceResult = await other.txn("export", path, "--resume", "--keyspace", "second");
   assert.equal(otherKeyspaceResult.code, 2);

@@ -346,7 +346,7 @@ test("[TXN-183] gc() does not advance the GC safe point if lock resolution fails
 
 test("[TXN-183] gc() is undetermined if PD's response is lost, and a retry completes it", async () => {
   for (const method of ["AdvanceTxnSafePoint", "AdvanceGCSafePoint"]) {
-    await withCluster(async (client, cluster) => {
+    await inVirtualTime({ stores: 1 }, async ({ client, cluster }) => {
       const safePoint = await client.pd.timestamp();
       const rule = cluster.faults.add({ method }, fault.dropResponse());
       await assert.rejects(client.gc(safePoint, { ...NO_WAIT, timeoutMs: 300 }), hasKind("undetermined"));
