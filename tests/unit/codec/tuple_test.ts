@@ -261,7 +261,13 @@ test("tuple() rejects malformed bytes and unsupported type codes", () => {
   }
 });
 
-test("tuple() accepts only the canonical encoding", () => {
+test("tuple() decodes a NaN with any payload, and encodes it canonically", () => {
+  const decoded = anyTuple.decode(parseHex("21fff8000000000001"));
+  assert.deepEqual(decoded, [NaN]);
+  assert.deepEqual(anyTuple.encode(decoded), parseHex("21fff8000000000000"));
+});
+
+test("tuple() accepts only the canonical encoding of items other than floats", () => {
   const code = fc.constantFrom(
     0,
     1,
