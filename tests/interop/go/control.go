@@ -54,15 +54,15 @@ func (t *caseRun) request(what string, arguments map[string]any) error {
 	if !responses.Scan() {
 		return fmt.Errorf("cannot %s: the driver closed the standard input", what)
 	}
-	var reply controlResponse
-	if err := json.Unmarshal(responses.Bytes(), &reply); err != nil {
+	var response controlResponse
+	if err := json.Unmarshal(responses.Bytes(), &response); err != nil {
 		return err
 	}
-	if reply.Unsupported {
+	if response.Unsupported {
 		return fmt.Errorf("%s: %w", what, errUnsupported)
 	}
-	if !reply.OK {
-		return fmt.Errorf("cannot %s: %s", what, reply.Error)
+	if !response.OK {
+		return fmt.Errorf("cannot %s: %s", what, response.Error)
 	}
 	return nil
 }
@@ -96,11 +96,11 @@ func (t *caseRun) splitByPD(keys [][]byte) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	reply, err := client.SplitRegions(t.ctx, missing, opt.WithRetry(10))
-	if err != nil || reply.GetFinishedPercentage() == 100 {
+	response, err := client.SplitRegions(t.ctx, missing, opt.WithRetry(10))
+	if err != nil || response.GetFinishedPercentage() == 100 {
 		return err
 	}
-	return fmt.Errorf("cannot split: PD finished %d %%", reply.GetFinishedPercentage())
+	return fmt.Errorf("cannot split: PD finished %d %%", response.GetFinishedPercentage())
 }
 
 func (t *caseRun) requestMoveLeader(key []byte) error {

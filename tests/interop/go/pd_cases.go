@@ -119,10 +119,10 @@ func pdCases() []testCase {
 			raw := t.connect()
 			client, keys := raw.GetPDClient(), t.keys(3)
 			t.must("Put", raw.Put(t.ctx, keys[1], []byte("v")))
-			reply, err := client.SplitRegions(t.ctx, keys, opt.WithRetry(3))
+			response, err := client.SplitRegions(t.ctx, keys, opt.WithRetry(3))
 			t.must("SplitRegions", err)
-			t.equal("SplitRegions: finished", reply.GetFinishedPercentage(), uint64(100))
-			t.equal("SplitRegions: regions", len(reply.GetRegionsId()), 3)
+			t.equal("SplitRegions: finished", response.GetFinishedPercentage(), uint64(100))
+			t.equal("SplitRegions: regions", len(response.GetRegionsId()), 3)
 			found, err := client.BatchScanRegions(t.ctx, []router.KeyRange{{StartKey: keys[0], EndKey: keys[2]}}, 10)
 			t.must("BatchScanRegions", err)
 			t.equal("BatchScanRegions: bounds", bounds(found), keys)
@@ -141,9 +141,9 @@ func pdCases() []testCase {
 			for _, region := range found {
 				ids = append(ids, region.Meta.GetId())
 			}
-			reply, err := client.ScatterRegions(t.ctx, ids, opt.WithGroup("interop"))
+			response, err := client.ScatterRegions(t.ctx, ids, opt.WithGroup("interop"))
 			t.must("ScatterRegions", err)
-			t.equal("ScatterRegions: finished", reply.GetFinishedPercentage(), uint64(100))
+			t.equal("ScatterRegions: finished", response.GetFinishedPercentage(), uint64(100))
 			//nolint:staticcheck // deprecated, but old clients still call it
 			t.must("ScatterRegion", client.ScatterRegion(t.ctx, ids[0]))
 			operator, err := client.GetOperator(t.ctx, ids[0])
@@ -155,11 +155,11 @@ func pdCases() []testCase {
 		}},
 		{"[PD-057] SplitAndScatterRegions() completes the split and the scatter", []string{"v1", "v1ttl"}, func(t *caseRun) {
 			client, keys := t.connectPD(), t.keys(2)
-			reply, err := client.SplitAndScatterRegions(t.ctx, keys, opt.WithRetry(3))
+			response, err := client.SplitAndScatterRegions(t.ctx, keys, opt.WithRetry(3))
 			t.must("SplitAndScatterRegions", err)
-			t.equal("SplitAndScatterRegions: split", reply.GetSplitFinishedPercentage(), uint64(100))
-			t.equal("SplitAndScatterRegions: scattered", reply.GetScatterFinishedPercentage(), uint64(100))
-			t.equal("SplitAndScatterRegions: regions", len(reply.GetRegionsId()), 2)
+			t.equal("SplitAndScatterRegions: split", response.GetSplitFinishedPercentage(), uint64(100))
+			t.equal("SplitAndScatterRegions: scattered", response.GetScatterFinishedPercentage(), uint64(100))
+			t.equal("SplitAndScatterRegions: regions", len(response.GetRegionsId()), 2)
 		}},
 		{"[PD-075] LoadKeyspace() and GetAllKeyspaces() agree; an unknown name is an error", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
