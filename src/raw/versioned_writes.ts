@@ -6,7 +6,7 @@
 //
 // Concurrent swaps of one key would defeat each other, so a client queues them and sends only the latest put.
 // Its success also completes the earlier ones: they were pending during its swap, so they are linearized just
-// before it, and it replaces their values and TTLs. They send nothing, so they cannot become undetermined;
+// before it, and it replaces their values and TTLs. They have no swap in flight, so they cannot become undetermined;
 // if the latest put fails, they run themselves.
 //
 // A put that loses its swap must try again. It cannot be linearized before the winner, which may be an
@@ -70,53 +70,83 @@ export async function putAllVersioned(
 /** The pending puts of one key, numbered in call order. */
 class PutQueue extends Semaphore {
   latest = 0;
+  pending = 0;
+  /** Lost attempts. */
+  attempts = 0;
+  backoffMs = 0;
   /** The last put that succeeded, and the value that it replaced. */
-  written?: {
-    readonly turn: number;
-    readonly codec: Codec<unknown>;
-    readonly replaced: Uint8Array | undefined;
-  };
+  written?: { turn: number; codec: Codec<unknown>; replaced: Uint8Array | undefined };
 }
 
 async function putQueued(view: VersionedView, entry: PointEntry, operation: Operation): Promise<undefined> {
-  const { coding, columnFamily = "", session: { settings } } = view;
+  const { coding, columnFamily = "", session: { settings, closing } } = view;
+  const { deadline, environment } = operation;
   const queues = QUEUES.get(settings) ?? new Map<string, PutQueue>();
   const id = `${columnFamily}/${hex(entry.key)}`;
   const queue = queues.get(id) ?? new PutQueue(1);
   QUEUES.set(settings, queues.set(id, queue));
   const turn = ++queue.latest;
-  for (let hasYielded = false;; hasYielded = true) {
-    const permit = await queue.acquire(operation.deadline, "wait for other puts of the key");
-    try {
-      const { written } = queue;
-      if (written && written.turn > turn && newerVersionError(written.codec, entry.value) === undefined) {
-        return void coding.assertNotNewer(written.replaced, entry.key);
+  queue.pending++;
+  try {
+    for (let yieldedAt = -1;;) {
+      const permit = await queue.acquire(deadline, ACTION);
+      try {
+        const { written, latest, attempts, backoffMs } = queue;
+        if (written && written.turn > turn && newerVersionError(written.codec, entry.value) === undefined) {
+          return void coding.assertNotNewer(written.replaced, entry.key);
+        }
+        // Requeues behind the latest put, but only once per attempt, because that put may have failed.
+        if (turn < latest && yieldedAt !== attempts) {
+          yieldedAt = attempts;
+          continue;
+        }
+        const startMs = deadline.elapsedMs();
+        const swap = await trySwap(view, entry, operation);
+        if (swap !== undefined) {
+          queue.written = { turn, codec: coding.values, replaced: swap.replaced };
+          queue.backoffMs = 0;
+          return;
+        }
+        // Swaps of one key queue in the store, so the duration of an attempt reflects the number of writers.
+        // The limit leaves time for more attempts.
+        const attemptMs = 1 + deadline.elapsedMs() - startMs;
+        queue.backoffMs = Math.min(
+          Math.max(2 * backoffMs, 4 * attemptMs),
+          deadline.remainingMs() / 4 + attemptMs,
+          MAX_BACKOFF_MS,
+        );
+        queue.attempts++;
+        await deadline.withSignal(closing).sleep(environment.random.next() * queue.backoffMs, ACTION);
+      } finally {
+        permit.release();
       }
-      // Requeues once, behind the latest put.
-      if (turn < queue.latest && queue.waiting > 0 && !hasYielded) continue;
-      queue.written = { turn, codec: coding.values, replaced: await swapIn(view, entry, operation) };
-      return;
-    } finally {
-      permit.release();
-      if (queue.available > 0) queues.delete(id);
     }
+  } finally {
+    if (--queue.pending === 0) queues.delete(id);
   }
 }
 
-/** Returns the replaced value. Retries without backoff, during which the expected value would become stale. */
-async function swapIn(
+/**
+ * Returns undefined if it loses twice. The second swap expects the value that the first returned, which puts it
+ * one round trip ahead of the winner's next put.
+ */
+async function trySwap(
   view: VersionedView,
   entry: PointEntry,
   operation: Operation,
-): Promise<Uint8Array | undefined> {
-  for (let expect = await getValue(view, entry.key, operation);;) {
+): Promise<{ readonly replaced: Uint8Array | undefined } | undefined> {
+  let expect = await getValue(view, entry.key, operation);
+  for (let swaps = 0; swaps < 2; swaps++) {
     view.coding.assertNotNewer(expect, entry.key);
     const { isSwapped, previous } = await compareAndSwap(view, { ...entry, expect }, operation);
-    if (isSwapped) return expect;
+    if (isSwapped) return { replaced: expect };
     expect = previous;
   }
+  return undefined;
 }
 
 /** Keyed by the client's settings, which `client.with()` shares. */
 const QUEUES = new WeakMap<object, Map<string, PutQueue>>();
 const BATCH_KEYS = 4_096;
+const ACTION = "put a contended key";
+const MAX_BACKOFF_MS = 5_000;

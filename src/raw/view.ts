@@ -108,6 +108,8 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
             options: { timeoutMs, signal },
             work: (operation) => this.#putAll(scope, batch, operation),
           }),
+        // One compare-and-swap per entry is too slow for a full batch to fit in `timeoutMs`.
+        batchEntries: this.#versioned?.isAtomic ? 256 : undefined,
         onProgress,
         signal: anySignal(anySignal(scope.defaults.signal, signal), session.closing),
       });

@@ -74,7 +74,7 @@ export function rawSchemaSuite(backend: Backend): void {
       await Promise.all(
         clients.flatMap((writer) =>
           names.map((name) =>
-            writer.with({ timeoutMs: 20_000 }).raw.atomic().sub(prefix, V1_CODECS).put("a", { name })
+            writer.with({ timeoutMs: 60_000 }).raw.atomic().sub(prefix, V1_CODECS).put("a", { name })
           )
         ),
       );

@@ -249,6 +249,34 @@ test("put() on an atomic raw view is not applied twice after a lost response", a
   assert.deepEqual([outcome, await users.get("a")], ["undetermined", renamed]);
 });
 
+test("load() on an atomic raw view with a schema applies its timeout to batches of 256 entries", async () => {
+  await using cluster = await Playground.start();
+  await using client = await connect(cluster);
+  const totals: number[] = [];
+  const entries = Array.from({ length: 257 }, (_, i) => [`${i}`, ADA] as const);
+  await client.raw.atomic().sub("u/", V1_CODECS).load(entries, {
+    onProgress: (done) => totals.push(done.entries),
+  });
+  assert.deepEqual(totals, [256, 257]);
+});
+
+test("an atomic put() that has lost its swaps hands over to the latest put of its client", async () => {
+  await using cluster = await Playground.start();
+  await using other = await connect(cluster);
+  let swaps = 0;
+  await using client = await connect(cluster, {
+    interceptors: [async (call, next) => {
+      if (call.method === "RawCompareAndSwap" && ++swaps <= 4) {
+        await other.raw.atomic().put("u/a", `${swaps}`);
+      }
+      return await next(call);
+    }],
+  });
+  const users = client.raw.atomic().sub("u/", V1_CODECS);
+  await Promise.all(["a", "b", "c"].map((name) => users.put("a", { name })));
+  assert.deepEqual([swaps, await users.get("a")], [5, { name: "c" }]);
+});
+
 test("a queued atomic put() is unaffected by the failure or cancellation of the others", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
