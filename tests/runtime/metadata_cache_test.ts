@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, type ConnectOptions } from "../../mod.ts";
+import { type Client, connect, type ConnectOptions, type Transaction } from "../../mod.ts";
 import { systemClock, systemRandom } from "../../src/async/time/clock.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
@@ -100,6 +100,31 @@ for (const change of ["readdressStore", "stopStore"] as const) {
     assert.deepEqual(await read(cluster.pdAddresses), COLD);
   });
 }
+
+test("a later client scans, batch-reads and writes across the shared regions without loading any", async () => {
+  await using cluster = await Playground.start(TXN);
+  const keys = ["a", "b", "c", "d", "e", "f"];
+  for (const key of keys.slice(1)) await cluster.split(key);
+  const { read, open } = sharedTransport();
+  await read(cluster.pdAddresses);
+  const loads: string[] = [];
+  const observe: ConnectOptions["observe"] = (event) =>
+    void (event.type === "region-load" && loads.push(event.reason));
+  const run = async <T>(body: (txn: Transaction) => Promise<T> | T): Promise<T> => {
+    await using client = await open(cluster.pdAddresses, { observe });
+    return await client.transaction(body);
+  };
+  await run((txn) => keys.forEach((key) => txn.put(key, key)));
+  assert.equal((await run((txn) => txn.batchGet(keys))).size, keys.length);
+  for (const reverse of [false, true]) {
+    const entries = await run((txn) => txn.scan({}, { reverse }).toArray());
+    assert.deepEqual(
+      entries.map(({ key }) => new TextDecoder().decode(key)),
+      reverse ? keys.toReversed() : keys,
+    );
+  }
+  assert.deepEqual(loads, []);
+});
 
 test("later clients skip the RPC that PD 8.5 lacks, and still load both of its safe points", async () => {
   await using cluster = await Playground.start({ ...TXN, version: "8.5" });

@@ -91,7 +91,7 @@ export class RegionLoader {
   }
 
   /**
-   * Loads the first `limit` regions of sorted, disjoint ranges. Uses `shared.regions` instead of PD if set.
+   * Loads the first `limit` regions of sorted, disjoint ranges. Stores them in `shared`, if given.
    */
   async byRanges(
     ranges: readonly KeyRange[],
@@ -100,7 +100,7 @@ export class RegionLoader {
   ): Promise<LoadedRanges> {
     const { shared = {} } = options;
     const scan = { limit, needBuckets: true, containAllKeyRange: true };
-    const metas = shared.regions ??= await this.#observedLoad(
+    const metas = shared.regions = await this.#observedLoad(
       "ranges",
       options,
       (metaOptions) => this.#options.meta.batchScanRegions(ranges, scan, metaOptions),
@@ -127,6 +127,12 @@ export class RegionLoader {
         context,
       },
     );
+  }
+
+  /** Like `build()`, without I/O. Returns undefined if a store is unresolved or no peer is usable. */
+  buildIfResolved(meta: RegionMeta): Region | undefined {
+    const { stores } = this.#options;
+    return meta.peers.every(({ storeId }) => stores.peek(storeId)) ? this.#tryBuild(meta) : undefined;
   }
 
   async #resolveStores(metas: readonly RegionMeta[], deadline: Deadline): Promise<void> {

@@ -253,7 +253,7 @@ export class Region extends PackedRange {
 
   /** The peers, in the order that PD returned them. */
   get peers(): RegionPeer[] {
-    return Array.from({ length: this.peerCount }, (_, index) => this.peerAt(index) as RegionPeer);
+    return this.#peers.filter((_, index) => index % 2 === 0) as RegionPeer[];
   }
 
   get peerCount(): number {

@@ -5,11 +5,11 @@ import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { hex } from "../../bytes/hex.ts";
-import { isEmptyRange, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
+import { contains, containsByEnd, isEmptyRange, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { CachedRegions, type CachedRegionsOptions } from "./cached.ts";
-import { type BucketsMeta, isPermanentMetaError } from "./meta.ts";
+import { type BucketsMeta, isPermanentMetaError, type RegionMeta } from "./meta.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
 import type { RegionLoader, RegionLoadOptions, SharedRegions } from "./loader.ts";
 
@@ -38,6 +38,8 @@ export class RegionCache {
   readonly #staleEpochs = new Map<bigint, Region>();
   #prefetch: Promise<void> | undefined;
   #shared: SharedRegions | undefined;
+  /** Shared regions that have not been looked up yet. Building all of them would dominate a short-lived client's CPU. */
+  #unbuilt: RegionMeta[] = [];
 
   constructor(options: RegionCacheOptions) {
     this.#loader = options.loader;
@@ -56,12 +58,12 @@ export class RegionCache {
 
   /** Returns the key's region if it is cached and usable. */
   peek(key: Uint8Array): Region | undefined {
-    return this.#cached.peek(key);
+    return this.#cached.peek(key) ?? this.#buildShared(key, contains);
   }
 
   /** Like `peek()`, for an exclusive end key. */
   peekByEnd(key: Uint8Array): Region | undefined {
-    return this.#cached.peekByEnd(key);
+    return this.#cached.peekByEnd(key) ?? this.#buildShared(key, containsByEnd);
   }
 
   /** Returns the key's region, loading it from PD on a miss. */
@@ -131,9 +133,11 @@ export class RegionCache {
     return [...groups.values()];
   }
 
-  /** Starts loading the first page of regions, before any key is known. Lookups wait for it. */
+  /** Starts loading the first page of regions, before any key is known. Lookups wait for it. Sends no request if another client has shared the page. */
   prefetch(signal: AbortSignal, shared?: SharedRegions): void {
     this.#shared = shared;
+    this.#unbuilt = [...shared?.regions ?? []];
+    if (this.#unbuilt.length > 0) return;
     const options = { signal, leaderOnly: false, missReason: "missing", shared };
     this.#prefetch = this.#loader.byRanges([{ start: EMPTY, end: EMPTY }], SCAN_LIMIT, options)
       .then(({ regions }) => regions.forEach((region) => this.#cached.insert(region)))
@@ -206,12 +210,21 @@ export class RegionCache {
   }
 
   clear(): void {
+    this.#unbuilt = [];
     this.#cached.clear();
   }
 
   /** Clears the cache and ignores later inserts. Idempotent. */
   close(): void {
     this.#cached.close();
+  }
+
+  /** Moves the key's region from the shared page into the cache. Each is used once, because it may be stale. */
+  #buildShared(key: Uint8Array, has: typeof contains): Region | undefined {
+    const index = this.#unbuilt.findIndex((meta) => has(meta, key));
+    const [meta] = index < 0 ? [] : this.#unbuilt.splice(index, 1);
+    const region = meta && this.#loader.buildIfResolved(meta);
+    return region && this.#cached.insert(region) ? region : undefined;
   }
 
   /** Evicts the shared page if it has this stale region, so that new clients do not repeat the retry. */

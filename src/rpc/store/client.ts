@@ -325,9 +325,9 @@ export class StoreClient {
       const { clock, at, signal, startedAt } = options.deadline;
       const graceDeadline = new Deadline(clock, at + GRACE_MS, signal, startedAt);
       stop = graceDeadline.onExpired("wait for an interceptor", abort);
-      response.then((reply) => {
+      response.then((value) => {
         cleanup();
-        if (reply !== undefined) return resolve(reply);
+        if (value !== undefined) return resolve(value);
         reject(
           new TikvError("misuse", `Invalid response to ${command.name}: an interceptor returned none`),
         );
