@@ -39,6 +39,7 @@ export interface DialConfig {
 
 /** The destination and limits of an HTTP/1.1 request. */
 export interface ExchangeConfig {
+  readonly clock: Clock;
   readonly target: DialTarget;
   readonly credentials: PemMaterial | undefined;
   /** All request headers, with lowercase names. */

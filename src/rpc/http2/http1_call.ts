@@ -52,7 +52,7 @@ export async function callHttp(
     const headers = requestHeaders(config, request);
     const { maxBodyBytes, connector } = config;
     return await connector.exchange(
-      { ...endpoint, headers, maxBodyBytes, signal: controller.signal },
+      { ...endpoint, clock, headers, maxBodyBytes, signal: controller.signal },
       request,
     );
   } catch (error) {
@@ -71,13 +71,7 @@ export async function callHttp(
         address,
       );
     }
-    const { target, credentials } = endpoint ?? {};
-    const isTls = target !== undefined && credentials !== undefined && isTlsError(error);
-    const connectionError = closing.aborted
-      ? toConnectionLost(closing.reason)
-      : isTls
-      ? describeTlsFailure(error, target, { credentials, wallMs: clock.wallNow() })
-      : toConnectionLost(error);
+    const connectionError = toConnectionLost(closing.aborted ? closing.reason : error);
     const isMaybeExecuted = endpoint !== undefined && !connectionError.isTlsFailure &&
       !connectionError.isAbsent;
     throw errorOfStatus(connectionError.status(undefined, isMaybeExecuted), name, address);
@@ -105,7 +99,11 @@ export async function exchangeOverSocket(
   config: ExchangeConfig,
   request: HttpRequest,
 ): Promise<HttpResponse> {
-  const response = await open(config, request);
+  const response = await open(config, request).catch((error) => {
+    const { target, credentials, clock } = config;
+    if (credentials === undefined || !isTlsError(error)) throw error;
+    throw describeTlsFailure(error, target, { credentials, wallMs: clock.wallNow() });
+  });
   const body = await read(response, config.maxBodyBytes).catch((error) =>
     Promise.reject(toConnectionLost(error))
   );
