@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // The Worker of `worker_cpu.ts`. `/read` connects, reads one key and closes; `/empty` does nothing; `/floor` opens
-// as many sockets and makes as many round trips as `/read`, with HTTP/2 pings and no client.
+// as many TCP sockets and makes as many round trips as `/read`, with HTTP/2 pings and no client.
 
 import { connect as connectSocket } from "cloudflare:sockets";
 import { connect } from "../mod.ts";
-import { cloudflareDialer, streamTransport } from "../src/rpc/edge/mod.ts";
+import { cloudflareDialer, streamTransport, webSocketDialer } from "../src/rpc/edge/mod.ts";
 
-const transport = streamTransport(cloudflareDialer(connectSocket));
+let transport;
 
 const PREFACE = Uint8Array.of(
   ...new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
@@ -38,9 +38,14 @@ export default {
   async fetch(request, env) {
     if (request.url.endsWith("/empty")) return new Response("hello");
     if (request.url.endsWith("/floor")) {
-      for (const count of [3, 2]) await ping(env.PD_ADDRESS, count);
+      for (const count of [1, 0]) await ping(env.PD_ADDRESS, count);
       return new Response("hello");
     }
+    transport ??= streamTransport(
+      env.RELAY_URL
+        ? webSocketDialer(env.RELAY_URL, { token: env.RELAY_TOKEN })
+        : cloudflareDialer(connectSocket),
+    );
     const client = await connect(env.PD_ADDRESS, { transport });
     try {
       return new Response(await client.transaction((txn) => txn.get("greeting")));
