@@ -6,8 +6,8 @@
 //
 // Concurrent swaps of one key would defeat each other, so a client queues them and sends only the latest put.
 // Its success also completes the earlier ones: they were pending during its swap, so they are linearized just
-// before it, and it replaces their values and TTLs. They have no swap in flight, so they cannot become undetermined;
-// if the latest put fails, they run themselves.
+// before it, and it replaces their values and TTLs. They have no swap in flight, so they cannot become
+// undetermined; if the latest put fails, they run themselves.
 //
 // A put that loses its swap must try again. It cannot be linearized before the winner, which may be an
 // `update()` that did not read it.
