@@ -300,11 +300,11 @@ class RestoreRun {
         `The target differs from the backup: ${formatDifferences(differences)}; ${CONCURRENT_WRITE_MESSAGE}`,
       );
     } catch (error) {
-      const summary = `the target is partly restored; ${resume}`;
+      const resumeHint = `the target is partly restored; ${resume}`;
       if (error instanceof InterruptedError) {
-        throw new InterruptedError(`stopped: ${summary}`, error.exitCode);
+        throw new InterruptedError(`stopped: ${resumeHint}`, error.exitCode);
       }
-      console.error(`tikv: the restore failed: ${summary}`);
+      console.error(`tikv: the restore failed: ${resumeHint}`);
       throw error;
     }
   }

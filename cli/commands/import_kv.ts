@@ -101,7 +101,7 @@ export async function* fetchServerEntries(
     "content-type": "application/json",
   });
   const { version, databaseId, endpoint, token: dataToken } = readMetadata(url, metadataBody);
-  const read = `${new URL(endpoint.url, url).href.replace(/\/$/, "")}/snapshot_read`;
+  const snapshotReadUrl = `${new URL(endpoint.url, url).href.replace(/\/$/, "")}/snapshot_read`;
   const headers = {
     "authorization": `Bearer ${dataToken}`,
     "content-type": "application/x-protobuf",
@@ -109,7 +109,7 @@ export async function* fetchServerEntries(
     "x-denokv-database-id": databaseId,
   };
   for (let start: Uint8Array = Uint8Array.of(0);;) {
-    const page = readPage(await post(read, encodePageRequest(start), headers));
+    const page = readPage(await post(snapshotReadUrl, encodePageRequest(start), headers));
     yield* page;
     const lastEntry = page.at(-1);
     if (lastEntry === undefined || page.length < PAGE_ENTRIES) return;

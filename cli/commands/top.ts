@@ -13,7 +13,7 @@ import { InterruptedError, withInterrupt } from "../terminal/interrupt.ts";
 import { formatJson, formatTable, type Print } from "../terminal/output.ts";
 import { formatMegabytes } from "../terminal/progress.ts";
 
-/** Stores send a heartbeat to PD only every 10 seconds, so a faster refresh is not useful. */
+/** Stores send heartbeats every 10 seconds, at different times. This interval shows each promptly. */
 const REDRAW_MS = 2_000;
 /** Three missed store heartbeats. */
 const HEARTBEAT_TIMEOUT_MS = 35_000;
@@ -107,17 +107,17 @@ export function renderFrame(
     ["store", "address", "state", "regions", "disk", "read", "written", "queries", "slowness"],
     sortedStores.map((store) => {
       // Hide the stale rates of a store that has stopped sending heartbeats.
-      const report = store.silentMs === undefined ? store.report : undefined;
+      const storeStats = store.silentMs === undefined ? store.report : undefined;
       return [
         store.id,
         escapeText(store.address),
         formatState(store),
         store.report?.regions,
         formatDiskUsage(store.report),
-        report && `${formatMegabytes(perSecond(report, report.readBytes))}/s`,
-        report && `${formatMegabytes(perSecond(report, report.writtenBytes))}/s`,
-        report && `${Math.round(perSecond(report, report.queries))}/s`,
-        report?.slowScore,
+        storeStats && `${formatMegabytes(perSecond(storeStats, storeStats.readBytes))}/s`,
+        storeStats && `${formatMegabytes(perSecond(storeStats, storeStats.writtenBytes))}/s`,
+        storeStats && `${Math.round(perSecond(storeStats, storeStats.queries))}/s`,
+        storeStats?.slowScore,
       ];
     }),
   ).split("\n");

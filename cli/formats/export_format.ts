@@ -61,15 +61,15 @@ export function getExportPath({ command, operands: [path = "-"] }: CommandLine):
 
 /** The format given by `--format` or the file extension. */
 export function getExportFormat(args: CommandLine, path: string): ExportFormat {
-  const requestedEncoding = getStringOption(args, "format")?.toLowerCase() ??
+  const requestedFormat = getStringOption(args, "format")?.toLowerCase() ??
     /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
     "";
-  const format = Object.hasOwn(FORMATS, requestedEncoding) ? FORMATS[requestedEncoding] : undefined;
+  const format = Object.hasOwn(FORMATS, requestedFormat) ? FORMATS[requestedFormat] : undefined;
   if (format !== undefined) return format;
   throw new UsageError(
     getStringOption(args, "format") === undefined
       ? `"${path}" has no known extension: use .jsonl, .csv or .tikv, or pass --format json|csv|binary`
-      : `--format is "${requestedEncoding}", expected json, csv or binary`,
+      : `--format is "${requestedFormat}", expected json, csv or binary`,
   );
 }
 

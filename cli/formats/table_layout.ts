@@ -36,7 +36,7 @@ export interface TableLayout extends CsvDialect {
  *
  * Searches the first rows, because exports may have title lines above the table, and tries each separator
  * instead of guessing by frequency. Throws if another line is equally likely to be the header. `isWholeFile`
- * means that `start` is the entire file.
+ * means that `sample` is the entire file.
  */
 export function detectLayout(sample: string, isWholeFile: boolean, hints: TableHints): TableLayout {
   // Excel's `sep=` directive, which declares the separator.
@@ -124,7 +124,7 @@ export function detectLayout(sample: string, isWholeFile: boolean, hints: TableH
     skipInitialSpace,
     names,
     headerLine: line,
-    preambleRows: header.above.map((row) => row.cells).filter(([firstRow = ""]) => /\p{L}/u.test(firstRow)),
+    preambleRows: header.above.map((row) => row.cells).filter(([firstCell = ""]) => /\p{L}/u.test(firstCell)),
     hasPaddedHeader: cells.some((name) => name.endsWith(" ")),
     isHeaderUncertain: mayBeCaption && headerCandidates.length > 0,
     dataOffset: nextOffset,

@@ -17,7 +17,7 @@ export class InterruptedError extends Error {
   }
 }
 
-/** Runs `work` with a signal that SIGINT aborts. `state` is appended to the error message. */
+/** Runs `work` with a signal that SIGINT aborts. `detail` is appended to the error message. */
 export async function withInterrupt<T>(
   work: (signal: AbortSignal) => Promise<T>,
   detail?: string,

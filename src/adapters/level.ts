@@ -98,9 +98,9 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
   class LevelSnapshot extends AbstractSnapshot {
     readonly data: Promise<Snapshot>;
 
-    constructor(options: unknown, data: Promise<Snapshot>) {
+    constructor(options: unknown, snapshot: Promise<Snapshot>) {
       super(options);
-      this.data = data;
+      this.data = snapshot;
     }
   }
 
@@ -137,18 +137,18 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       key: Uint8Array,
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<Uint8Array | undefined> {
-      const data = snapshot?.data ?? this.#snapshot("latest");
+      const snapshotPromise = snapshot?.data ?? this.#snapshot("latest");
       const keyCopy = copyBytes(key);
-      return decodeValue(await (await data).get(keyCopy));
+      return decodeValue(await (await snapshotPromise).get(keyCopy));
     }
 
     async _getMany(
       keys: Uint8Array[],
       { snapshot }: Pick<RangeOptions, "snapshot">,
     ): Promise<(Uint8Array | undefined)[]> {
-      const keyCopy = keys.map((key) => copyBytes(key));
-      const values = await (await (snapshot?.data ?? this.#snapshot())).batchGet(keyCopy);
-      return keyCopy.map((key) => decodeValue(values.get(key)));
+      const keyCopies = keys.map((key) => copyBytes(key));
+      const values = await (await (snapshot?.data ?? this.#snapshot())).batchGet(keyCopies);
+      return keyCopies.map((key) => decodeValue(values.get(key)));
     }
 
     async _has(key: Uint8Array, options: Pick<RangeOptions, "snapshot">): Promise<boolean> {
@@ -176,10 +176,10 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
       await getWriteQueue(this.#client).submit(writes.map(({ key }) => this.#keyPrefix + hex(key)), {
         sizeBytes: writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0),
         apply: (txn) => {
-          const data = txn.sub(this.#keyPrefix, BYTE_CODECS);
+          const view = txn.sub(this.#keyPrefix, BYTE_CODECS);
           for (const { key, value } of writes) {
-            if (value === undefined) data.delete(key);
-            else data.put(key, value);
+            if (value === undefined) view.delete(key);
+            else view.put(key, value);
           }
         },
       });
@@ -188,9 +188,9 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     async _clear(options: RangeOptions): Promise<void> {
       const bounds = toBounds(options);
       await waitForWrites(this.#client, this.#keyPrefix);
-      const data = await (options.snapshot?.data ?? this.#snapshot());
+      const snapshot = await (options.snapshot?.data ?? this.#snapshot());
       const { reverse, limit } = options;
-      const keys = data.scanKeys(bounds, {
+      const keys = snapshot.scanKeys(bounds, {
         reverse,
         batchSize: CLEAR_BATCH_SIZE,
         limit: limit < 0 ? undefined : limit,
@@ -219,12 +219,12 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
     }
 
     #snapshot(ts?: "latest"): Promise<Snapshot> {
-      const data = this.#client.snapshot({ ts }).then((snapshot) =>
+      const snapshotPromise = this.#client.snapshot({ ts }).then((snapshot) =>
         snapshot.sub(this.#keyPrefix, BYTE_CODECS)
       );
       // Avoid an unhandled rejection: the promise may be awaited much later, or never.
-      data.catch(() => {});
-      return data;
+      snapshotPromise.catch(() => {});
+      return snapshotPromise;
     }
   }
 
@@ -232,7 +232,7 @@ export function defineLevel<P extends AbstractLevelPackage>(abstractLevel: P): L
   return TikvLevel as unknown as LevelClass<P>;
 }
 
-type IteratorClass = new (db: unknown, options: RangeOptions, data: Promise<Snapshot>) => object;
+type IteratorClass = new (db: unknown, options: RangeOptions, snapshot: Promise<Snapshot>) => object;
 
 /** Subclasses an abstract-level iterator; `toItem` maps each entry to an item. */
 function defineIterator(
@@ -242,9 +242,9 @@ function defineIterator(
   return class extends Base {
     readonly #cursor: LevelCursor;
 
-    constructor(db: unknown, options: RangeOptions, data: Promise<Snapshot>) {
+    constructor(db: unknown, options: RangeOptions, snapshot: Promise<Snapshot>) {
       super(db, options);
-      this.#cursor = new LevelCursor(data, options);
+      this.#cursor = new LevelCursor(snapshot, options);
     }
 
     async _next(): Promise<unknown> {
@@ -266,7 +266,7 @@ function defineIterator(
 }
 
 class LevelCursor {
-  readonly #data: Promise<Snapshot>;
+  readonly #snapshot: Promise<Snapshot>;
   readonly #range: LevelBounds;
   readonly #isReverse: boolean;
   readonly #limit: number;
@@ -274,8 +274,8 @@ class LevelCursor {
   #remainingRange: LevelBounds;
   #entries: AsyncIterator<Entry> | undefined;
 
-  constructor(data: Promise<Snapshot>, options: RangeOptions) {
-    this.#data = data;
+  constructor(snapshot: Promise<Snapshot>, options: RangeOptions) {
+    this.#snapshot = snapshot;
     this.#range = toBounds(options);
     this.#remainingRange = this.#range;
     this.#isReverse = options.reverse;
@@ -284,7 +284,7 @@ class LevelCursor {
   }
 
   async nextBatch(count: number): Promise<Entry[]> {
-    this.#entries ??= this.#scan(await this.#data)[Symbol.asyncIterator]();
+    this.#entries ??= this.#scan(await this.#snapshot)[Symbol.asyncIterator]();
     const entries: Entry[] = [];
     while (entries.length < count) {
       const next = await this.#entries.next();
@@ -311,10 +311,10 @@ class LevelCursor {
     await this.#entries?.return?.();
   }
 
-  #scan(data: Snapshot): AsyncIterable<Entry> {
+  #scan(snapshot: Snapshot): AsyncIterable<Entry> {
     const options = { reverse: this.#isReverse, limit: this.#limit };
-    if (!this.#keysOnly) return data.scan(this.#remainingRange, options);
-    return data.scanKeys(this.#remainingRange, options).mapPages((keys) =>
+    if (!this.#keysOnly) return snapshot.scan(this.#remainingRange, options);
+    return snapshot.scanKeys(this.#remainingRange, options).mapPages((keys) =>
       keys.map((key) => ({ key, value: EMPTY }))
     );
   }

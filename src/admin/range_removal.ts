@@ -114,7 +114,7 @@ async function destroyOnAllStores(
     throw error;
   });
   const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
-  const undeterminedStates: UndeterminedReason[] = [];
+  const undeterminedReasons: UndeterminedReason[] = [];
   await runShards(targetStores, async (store, child) => {
     try {
       await destroyOnStore(store, { stores, range }, child);
@@ -123,12 +123,12 @@ async function destroyOnAllStores(
       child.deadline.throwIfExpired("destroy a range");
       // Continue, so that the other stores still free their space.
       failures.push({ store, error });
-      if (child.uncertainty !== undefined) undeterminedStates.push(child.uncertainty);
+      if (child.uncertainty !== undefined) undeterminedReasons.push(child.uncertainty);
     }
     return undefined;
   }, { operation, concurrency });
   // `runShards` clears the undetermined state of tasks that do not throw, so restore it.
-  for (const state of undeterminedStates) operation.markUndetermined(state);
+  for (const state of undeterminedReasons) operation.markUndetermined(state);
   if (failures.length > 0) throw aggregateError(failures, targetStores.length);
   return targetStores.length;
 }

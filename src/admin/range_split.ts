@@ -46,7 +46,7 @@ export interface SplitRangeOptions extends ScatterRangeOptions {
 export interface ScatteredRange {
   /** The number of regions submitted to PD for scattering. */
   readonly regions: number;
-  /** Regions that PD could not scatter, for example because they lack a replica. */
+  /** Regions that PD could not scatter, for example because they are under-replicated. */
   readonly failedRegionIds: readonly RegionId[];
 }
 

@@ -15,7 +15,7 @@ export class ProtoReader {
   /** Read limit. {@linkcode ProtoReader.enter} narrows it to a nested message. */
   end: number;
   readonly #buf: Uint8Array;
-  // High 32 bits from the last #varintHalves(), stored here to avoid allocating a pair.
+  // High 32 bits from the last #readVarint64(), stored here to avoid allocating a pair.
   #high = 0;
   // Backs sharedBytes(): a copy of [#blockStart, #blockEnd) of the buffer.
   #block: ArrayBuffer = EMPTY_BLOCK;

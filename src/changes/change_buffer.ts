@@ -82,8 +82,8 @@ export class ChangeBuffer {
     const isSpilled = this.#spilled?.isEmpty === false;
     if (isSpilled) this.#spilled?.write(this.#pending.takeAll());
     const txns = this.#accountAndReverse(this.#pending.takeUpTo(ts, this.#options.startPosition));
-    const lastKeptTs = this.#ready.at(-1);
-    if (lastKeptTs !== undefined && txns.length === 0 && !isSpilled) lastKeptTs.ts = ts;
+    const lastBatch = this.#ready.at(-1);
+    if (lastBatch !== undefined && txns.length === 0 && !isSpilled) lastBatch.ts = ts;
     else this.#ready.push({ ts, txns, isSpilled });
   }
 
@@ -209,8 +209,8 @@ function groupByTxn(rows: RowChange[]): CommittedRows[] {
       txn = { startTs, commitTs, txnSource, rows: [], bytes: 0 };
       transactions.push(txn);
     }
-    const lastKeptTs = txn.rows.at(-1);
-    if (lastKeptTs !== undefined && compareBytes(lastKeptTs.key, row.key) === 0) continue;
+    const lastRow = txn.rows.at(-1);
+    if (lastRow !== undefined && compareBytes(lastRow.key, row.key) === 0) continue;
     txn.rows.push(row);
     txn.bytes += memoryUsage(row);
   }

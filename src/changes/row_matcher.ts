@@ -135,14 +135,14 @@ export class RowMatcher {
       this.#prewrites.set(row.startTs, txnRows);
     }
     // TiKV resends a rewritten lock without its long value, for example after a heartbeat.
-    const previousBytes = txnRows.get(row.key);
-    if (previousBytes !== undefined && isValueMissing(row)) return;
+    const previousRow = txnRows.get(row.key);
+    if (previousRow !== undefined && isValueMissing(row)) return;
     // A pipelined transaction can rewrite a key, and scan rows can arrive after newer live rows, so the order
     // is unknown.
-    const isAmbiguous = this.#deferredRows !== undefined && previousBytes !== undefined &&
-      !isValueMissing(previousBytes) &&
-      !isSameWrite(previousBytes, row);
-    if (previousBytes !== undefined) this.#charge(-rowSize(previousBytes));
+    const isAmbiguous = this.#deferredRows !== undefined && previousRow !== undefined &&
+      !isValueMissing(previousRow) &&
+      !isSameWrite(previousRow, row);
+    if (previousRow !== undefined) this.#charge(-rowSize(previousRow));
     txnRows.set(row.key, this.#chargeRow(isAmbiguous ? AMBIGUOUS : copyRow(row, true)));
   }
 

@@ -24,7 +24,7 @@ import {
 
 /**
  * The validated form of the options `O`. Numbers, booleans and unions of string literals have a default;
- * other options may be undefined. `Changed` lists the exceptions, and the options that are converted.
+ * other options may be undefined. `Overrides` lists the exceptions, and the options that are converted.
  */
 export type Checked<O, Overrides = unknown> =
   & Readonly<Overrides>
@@ -44,7 +44,7 @@ export type Fields<O, S> = {
 
 /**
  * The definition of one option. `check` converts an `In` to an `Out` or throws; an omitted option has the
- * value `absent`.
+ * value `fallback`.
  */
 export class Field<in In, out Out, out Default = undefined> {
   readonly check: (name: string, value: In) => Out;
@@ -143,7 +143,7 @@ export class Schema<O, S> {
   }
 }
 
-/** Declares the schema of the options `O`; see {@linkcode Checked} for `Changed`. */
+/** Declares the schema of the options `O`; see {@linkcode Checked} for `Overrides`. */
 export function object<O, Overrides = unknown>(
   fields: Fields<O, Checked<O, Overrides>>,
   aliases?: Aliases,

@@ -48,7 +48,7 @@ export function checkOptions(options: ClientOptions): CheckedClientOptions {
 }
 
 /**
- * Combines validated options into settings. `metering` is injected so that its code stays out of the
+ * Combines validated options into settings. `createMeterObserver` is injected to keep its code out of the
  * `connectTxn()` bundle.
  */
 export function buildSettings(

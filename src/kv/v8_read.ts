@@ -100,16 +100,16 @@ class V8Reader {
         return object;
       }
       case TAG.denseArray: {
-        const array = this.#array();
+        const array = this.#readArray();
         for (let i = 0; i < array.length; i++) {
-          const item = this.#readTag();
-          if (item === TAG.hole) delete array[i];
-          else array[i] = this.#readTagged(item);
+          const itemTag = this.#readTag();
+          if (itemTag === TAG.hole) delete array[i];
+          else array[i] = this.#readTagged(itemTag);
         }
         return this.#endArray(array, TAG.endDenseArray);
       }
       case TAG.sparseArray:
-        return this.#endArray(this.#array(), TAG.endSparseArray);
+        return this.#endArray(this.#readArray(), TAG.endSparseArray);
       case TAG.map: {
         const map = this.#registerObject(new Map<unknown, unknown>());
         for (let next = this.#readTag(); next !== TAG.endMap; next = this.#readTag()) {
@@ -146,9 +146,9 @@ class V8Reader {
         );
       }
       case TAG.error:
-        return this.#error();
+        return this.#readError();
       case TAG.arrayBuffer:
-        return this.#buffer(this.#reader.varint32());
+        return this.#readBuffer(this.#reader.varint32());
       case TAG.resizableArrayBuffer: {
         const length = this.#reader.varint32();
         const maxByteLength = this.#reader.varint32();
@@ -205,7 +205,7 @@ class V8Reader {
     );
   }
 
-  #array(): unknown[] {
+  #readArray(): unknown[] {
     const length = this.#reader.varint32();
     // Keep the array sparse, so that a corrupt length cannot exhaust memory.
     const array: unknown[] = [];
@@ -230,7 +230,7 @@ class V8Reader {
     }
   }
 
-  #buffer(length: number): unknown {
+  #readBuffer(length: number): unknown {
     return this.#readView(this.#registerObject(this.#readBytes(length).slice().buffer));
   }
 
@@ -263,7 +263,7 @@ class V8Reader {
     );
   }
 
-  #error(): Error {
+  #readError(): Error {
     const index = this.#objects.length;
     this.#objects.push(undefined);
     let tag = this.#readByte();

@@ -266,7 +266,7 @@ function parseTokens(accessToken: unknown): readonly Uint8Array[] {
 
 /** Derives a stable ID from the cluster and the prefix, so that all servers of a database agree. */
 function deriveDatabaseId(clusterId: bigint, prefix: Uint8Array): string {
-  const digits = [clusterId, crc64(prefix)].map((chunk) => chunk.toString(16).padStart(16, "0")).join("");
+  const digits = [clusterId, crc64(prefix)].map((half) => half.toString(16).padStart(16, "0")).join("");
   // Version 8 UUIDs have an application-defined layout.
   const id = `${digits.slice(0, 12)}8${digits.slice(13, 16)}8${digits.slice(17)}`;
   return id.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, "$1-$2-$3-$4-$5");

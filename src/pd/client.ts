@@ -156,7 +156,7 @@ export class Pd {
   }
 
   private constructor(service: PdService, hooks: PdHooks = {}) {
-    const { core, keys } = service;
+    const { core, keys: keyCodec } = service;
     this.#service = service;
     this.#hooks = hooks;
     this.#core = core;
@@ -167,11 +167,11 @@ export class Pd {
     this.#state = new ClusterStateClient(core.conn);
     this.config = new PdConfig(this.#state, run, watch);
     this.storage = new PdStorage(core.storage, run, watch);
-    this.safePoints = this.gc = new PdGc(new GcClient(core.conn), run, keys.keyspaceId);
-    this.#http = new PdHttpClient(core.conn, keys, hooks.checkMode);
+    this.safePoints = this.gc = new PdGc(new GcClient(core.conn), run, keyCodec.keyspaceId);
+    this.#http = new PdHttpClient(core.conn, keyCodec, hooks.checkMode);
     this.placement = new PdPlacement(this.#http, run);
     this.labels = new PdLabels(this.#http, run);
-    this.resourceGroups = new PdResourceGroups(createResourceGroupClient(core), run, keys.keyspaceId);
+    this.resourceGroups = new PdResourceGroups(createResourceGroupClient(core), run, keyCodec.keyspaceId);
   }
 
   /**
@@ -395,8 +395,8 @@ export class Pd {
    * finished. With `scatter`, PD then scatters the new regions across stores in the background.
    *
    * Raw and transactional boundaries are encoded differently, so this is a `misuse` error while the client's
-   * `dataMode` is unknown. PD skips regions that lack a replica: `client.pd` then splits them through their stores,
-   * and a standalone `Pd` returns a `finishedPercentage` below 100.
+   * `dataMode` is unknown. PD skips under-replicated regions: `client.pd` then splits them through their
+   * stores, and a standalone `Pd` returns a `finishedPercentage` below 100.
    *
    * @example
    * ```ts
@@ -546,8 +546,8 @@ export class Pd {
   // still uses any of them.
 
   /** @internal */
-  meta(keys: ApiKeyCodec = this.#service.keys): PdMeta {
-    return new PdService(this.#core, keys).meta;
+  meta(keyCodec: ApiKeyCodec = this.#service.keys): PdMeta {
+    return new PdService(this.#core, keyCodec).meta;
   }
 
   /** @internal */
@@ -625,9 +625,9 @@ export class Pd {
   }
 
   async *#watch(watch: StorageWatch): AsyncGenerator<PdStorageRevision, void> {
-    const { conn, running, storage } = this.#core;
+    const { conn, running: inFlightCalls, storage } = this.#core;
     // A watch is not counted as in flight, or `close()` would wait for it forever.
-    running?.assertOpen(watch.name);
+    inFlightCalls?.assertOpen(watch.name);
     yield* watchStorage(conn, storage, watch);
   }
 }

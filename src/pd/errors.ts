@@ -205,8 +205,8 @@ const MESSAGE_RULES: Readonly<Record<PdMessageKind, MessageRule>> = {
 export function hasPdMessage(error: unknown, context: PdMessageKind): boolean {
   const text = ambiguousMessage(error);
   return text !== "" &&
-    MESSAGE_RULES[context].patterns.some((patterns) =>
-      patterns.every((substring) => text.includes(substring))
+    MESSAGE_RULES[context].patterns.some((substrings) =>
+      substrings.every((substring) => text.includes(substring))
     );
 }
 

@@ -258,7 +258,7 @@ class ShardRunner<P> {
       this.#runningCount++;
       void this.#runShard(task);
       // Starting a shard encodes its request synchronously, so yield when the time slice expires.
-      if (this.#timeSlicer.isExpired(SHARD_STEPS)) return void this.#yieldToEventLoop();
+      if (this.#timeSlicer.isExpired(TIME_SLICE_COST_PER_SHARD)) return void this.#yieldToEventLoop();
     }
     // Prefetch the next shards while the current ones run.
     if (this.#queue.length === 0 && this.#failure === undefined) this.#loadNext();
@@ -319,8 +319,8 @@ class ShardRunner<P> {
   }
 }
 
-/** Enough steps to make the time slicer read the clock after every shard. */
-const SHARD_STEPS = 64;
+/** At least `TimeSlicer`'s `STEPS_PER_CLOCK_READ`, so that it reads the clock after every shard. */
+const TIME_SLICE_COST_PER_SHARD = 64;
 
 // Preallocated: creating an error would cost more than the rest of a small call.
 const DONE_REASON = new DOMException("All parts are done", "AbortError");

@@ -94,8 +94,8 @@ export function formatGrpcTimeout(ms: number): string {
 /** Parses `grpc-timeout` into milliseconds; undefined if it is absent or invalid. */
 export function parseGrpcTimeout(text: string | undefined): number | undefined {
   if (text === undefined || !TIMEOUT_PATTERN.test(text)) return undefined;
-  const codeUnit = UNIT_MS[text.slice(-1)];
-  return codeUnit === undefined ? undefined : Number(text.slice(0, -1)) * codeUnit;
+  const unitMs = UNIT_MS[text.slice(-1)];
+  return unitMs === undefined ? undefined : Number(text.slice(0, -1)) * unitMs;
 }
 
 const COLON = 0x3a;

@@ -237,8 +237,8 @@ function encodeHeader(snapshotEnd: number): Uint8Array {
 
 /** Loops on short writes, which a nearly full disk causes before it returns an error. */
 function writeFully(fd: number, bytes: Uint8Array, offset: number): void {
-  for (let bytesRead = 0; bytesRead < bytes.length;) {
-    bytesRead += writeSync(fd, bytes, bytesRead, bytes.length - bytesRead, offset + bytesRead);
+  for (let bytesWritten = 0; bytesWritten < bytes.length;) {
+    bytesWritten += writeSync(fd, bytes, bytesWritten, bytes.length - bytesWritten, offset + bytesWritten);
   }
 }
 

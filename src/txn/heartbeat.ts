@@ -173,7 +173,7 @@ class HeartbeatLoop {
       if (this.#controller.signal.aborted) return;
       // A TSO failure is retried like any other; client-go stops silently.
       if (this.#now() - this.#renewedAt > this.#ttlMs * MAX_OUTAGE_RATIO) {
-        return this.#onLost(this.#abortError("the primary key could not be reached", error));
+        return this.#onLost(this.#createAbortError("the primary key could not be reached", error));
       }
       // Retry early: the lock would expire before the next regular heartbeat.
       nextMs = this.#ttlMs * RETRY_RATIO;
@@ -196,7 +196,9 @@ class HeartbeatLoop {
     const uptimeMs = physicalMsOf(currentTs) - physicalMsOf(startTs);
     if (uptimeMs > this.#maxAgeMs) {
       this.#isLifetimeExceeded = true;
-      return this.#abortError(`the transaction is ${uptimeMs} ms old, the limit is ${this.#maxAgeMs} ms`);
+      return this.#createAbortError(
+        `the transaction is ${uptimeMs} ms old, the limit is ${this.#maxAgeMs} ms`,
+      );
     }
     const { minCommitTs } = this.#txn;
     if (this.#onRenewed !== undefined) minCommitTs.raise(currentTs, "heartbeat");
@@ -212,13 +214,13 @@ class HeartbeatLoop {
       if (!this.#controller.signal.aborted) this.#onRenewed?.(advisedMinCommitTs);
       return undefined;
     }
-    return this.#abortError(
+    return this.#createAbortError(
       "the primary key is no longer locked",
       toWriteError(response.error, { txn: this.#txn, method: "KvTxnHeartBeat" }),
     );
   }
 
-  #abortError(detail: string, cause?: unknown): TxnAbortedError {
+  #createAbortError(detail: string, cause?: unknown): TxnAbortedError {
     const { startTs } = this.#txn;
     return new TxnAbortedError(`Transaction heartbeat stopped: ${detail}`, { startTs, cause });
   }

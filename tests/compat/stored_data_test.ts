@@ -80,12 +80,12 @@ for (const release of RELEASES) {
   test(`${release}: expiring entries keep their TTL and are swept`, LONG_TIMEOUT, async () => {
     await using replayFixture = await replay({}, release);
     const { client, cluster } = replayFixture;
-    const collection = expiringCodes.in(await client.snapshot());
-    assert.deepEqual(await collection.scan({}).toArray(), [{ key: "forever", value: "" }, {
+    const codes = expiringCodes.in(await client.snapshot());
+    assert.deepEqual(await codes.scan({}).toArray(), [{ key: "forever", value: "" }, {
       key: "hour",
       value: "4711",
     }]);
-    assert.deepEqual([await collection.expiresAtMs("forever"), await collection.expiresAtMs("hour")], [
+    assert.deepEqual([await codes.expiresAtMs("forever"), await codes.expiresAtMs("hour")], [
       Infinity,
       START_MS + HOUR_MS,
     ]);

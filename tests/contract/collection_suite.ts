@@ -39,9 +39,9 @@ export function collectionSuite(backend: Backend): void {
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       for (const mode of MODES) {
-        const within = `${prefix}${mode}/`;
+        const keyPrefix = `${prefix}${mode}/`;
         const write = (body: (txn: Transaction) => Promise<unknown>): Promise<unknown> =>
-          client.transaction((txn) => body(txn.sub(within)), { mode });
+          client.transaction((txn) => body(txn.sub(keyPrefix)), { mode });
         await write(async (txn) => {
           const collection = users.in(txn);
           await collection.put("ada", { email: "a", city: "London", age: 36 });
@@ -54,7 +54,7 @@ export function collectionSuite(backend: Backend): void {
           ]);
           assert.equal((await collection.byEmail.get("b"))?.key, "bob");
         });
-        const before = (await client.snapshot()).sub(within);
+        const before = (await client.snapshot()).sub(keyPrefix);
         await write(async (txn) => {
           const collection = users.in(txn);
           await collection.put("ada", { email: "a2", city: "Rome", age: 36 });
@@ -62,7 +62,7 @@ export function collectionSuite(backend: Backend): void {
           await collection.delete("bob");
           await collection.delete("nobody");
         });
-        const current = users.in((await client.snapshot()).sub(within));
+        const current = users.in((await client.snapshot()).sub(keyPrefix));
         assert.deepEqual(await current.byEmail.get("a2"), {
           key: "ada",
           value: { email: "a2", city: "Rome", age: 36 },
@@ -71,7 +71,7 @@ export function collectionSuite(backend: Backend): void {
         assert.equal(await current.byEmail.get("b"), undefined);
         assert.deepEqual(keysOf(await current.byCity.find(["London", 21]).toArray()), ["cy"]);
         assert.deepEqual(await current.byCity.scanKeys({}, { reverse: true }).toArray(), ["ada", "cy"]);
-        assert.equal(await indexSize((await client.snapshot()).sub(within)), 4);
+        assert.equal(await indexSize((await client.snapshot()).sub(keyPrefix)), 4);
         const previous = users.in(before);
         assert.deepEqual(keysOf(await previous.byCity.scan({}).toArray()), ["cy", "ada", "bob"]);
         assert.equal((await previous.byEmail.get("a"))?.key, "ada");
@@ -111,14 +111,14 @@ export function collectionSuite(backend: Backend): void {
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
       for (const mode of MODES) {
-        const within = `${prefix}${mode}/`;
+        const keyPrefix = `${prefix}${mode}/`;
         let attempts = 0;
         let inserted = 0;
         const results = await Promise.allSettled(
           ["ada", "eve"].map((name, i) =>
             (clients[i] ?? client).transaction(async (txn) => {
               attempts++;
-              await users.in(txn.sub(within)).insert(name, { email: "same", city: "x", age: 1 });
+              await users.in(txn.sub(keyPrefix)).insert(name, { email: "same", city: "x", age: 1 });
               // Optimistic: both transactions find the unique value unused before either commits.
               // Pessimistic: the second waits for the lock.
               inserted++;
@@ -132,7 +132,7 @@ export function collectionSuite(backend: Backend): void {
         assert.ok(error instanceof UniqueIndexError, String(error));
         assert.deepEqual([error.index, error.kind], ["byEmail", "key-exists"]);
         assert.match(error.message, /"byEmail"/);
-        const current = users.in((await client.snapshot()).sub(within));
+        const current = users.in((await client.snapshot()).sub(keyPrefix));
         assert.equal((await current.scan({}).toArray()).length, 1);
         // In optimistic mode, the transaction that lost the write conflict was retried.
         assert.equal(attempts, mode === "optimistic" ? 3 : 2);
@@ -146,9 +146,9 @@ export function collectionSuite(backend: Backend): void {
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       for (const mode of MODES) {
-        const within = `${prefix}${mode}/`;
+        const keyPrefix = `${prefix}${mode}/`;
         await client.transaction(async (txn) => {
-          const collection = users.in(txn.sub(within));
+          const collection = users.in(txn.sub(keyPrefix));
           await collection.put("ada", { email: "a", city: "x", age: 1 });
           const duplicatePut = collection.put("eve", { email: "a", city: "y", age: 2 });
           await assert.rejects(duplicatePut, UniqueIndexError);
@@ -164,7 +164,7 @@ export function collectionSuite(backend: Backend): void {
           // Concurrent puts of one entry leave only the last value indexed.
           await Promise.all([1, 2, 3].map((age) => collection.put("c", { city: "c", age })));
         }, { mode });
-        const view = (await client.snapshot()).sub(within);
+        const view = (await client.snapshot()).sub(keyPrefix);
         const current = users.in(view);
         assert.deepEqual((await current.scanKeys({}).toArray()).map((key) => key[0]), ["a", "b", "c"]);
         assert.equal((await current.byCity.scan({ prefix: ["c"] }).toArray()).length, 1);

@@ -282,11 +282,11 @@ export function txnCountSuite(backend: Backend): void {
       await fill(fixture);
       const countThenWrite = async (
         change: (other: Transaction) => void,
-        isExempt = false,
+        skipsReadValidation = false,
       ): Promise<void> => {
         await using root = await fixture.client.begin({ isolation: "serializable" });
         const txn = root.sub(fixture.prefix);
-        txn.put("total", String(await (isExempt ? txn.unvalidated() : txn).count({ end: "i" })));
+        txn.put("total", String(await (skipsReadValidation ? txn.unvalidated() : txn).count({ end: "i" })));
         await write(fixture, change);
         await txn.commit();
       };

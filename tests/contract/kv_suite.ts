@@ -96,8 +96,8 @@ export function kvSuite(backend: Backend): void {
       const before = [add(), add()];
       const staleResult = kv.atomic().check({ key: ["n"], versionstamp: null }).delete(["n"]).commit();
       const rejection = assert.rejects(kv.atomic().set(["n"], "text").sum(["n"], 1n).commit(), TypeError);
-      const versionstamps = (await Promise.all([...before, add(), add()])).map((database) =>
-        database.ok && database.versionstamp
+      const versionstamps = (await Promise.all([...before, add(), add()])).map((result) =>
+        result.ok && result.versionstamp
       );
       await rejection;
       assert.deepEqual(await staleResult, { ok: false });

@@ -180,17 +180,17 @@ export function rawChangeSuite(backend: Backend): void {
           isSourceClosed = true;
         }
       }
-      const existsByKey: number[] = [];
+      const entryCounts: number[] = [];
       const readAheadCounts: number[] = [];
       const summary = await view.load(source(), {
         onProgress: ({ entries }) => {
-          existsByKey.push(entries);
+          entryCounts.push(entries);
           readAheadCounts.push(yieldedCount - entries);
         },
       });
       assert.equal(summary.entries, 9_000);
-      assert.deepEqual(existsByKey, existsByKey.toSorted((a, b) => a - b));
-      assert.equal(existsByKey.at(-1), 9_000);
+      assert.deepEqual(entryCounts, entryCounts.toSorted((a, b) => a - b));
+      assert.equal(entryCounts.at(-1), 9_000);
       assert.ok(Math.max(...readAheadCounts) <= 8_193, String(Math.max(...readAheadCounts)));
       assert.equal(isSourceClosed, true);
       assert.equal((await view.scanKeys({}).toArray()).length, 8_500);

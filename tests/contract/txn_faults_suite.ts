@@ -202,8 +202,8 @@ export function txnFaultsSuite(backend: Backend): void {
       const { path, commitTs } = await txn.commit();
       assert.equal(path, "2pc");
       assert.ok(splits > 1, "the prewrite was not retried");
-      const keyAt = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
-      assert.deepEqual(entriesOf(await keyAt.scan({}).toArray()), { a: "1", z: "1" });
+      const commitSnapshot = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
+      assert.deepEqual(entriesOf(await commitSnapshot.scan({}).toArray()), { a: "1", z: "1" });
       await untilUnlocked(fixture);
     },
   );

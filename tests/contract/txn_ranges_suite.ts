@@ -80,7 +80,8 @@ function flashbackTests(backend: Backend): void {
     "ranges: cancelFlashback() removes the locks and the GC barrier",
     { needs },
     async (baseFixture) => {
-      // The flashback lock's primary key has 0xff after the first 8 bytes, so it falls into a later region.
+      // The flashback lock's primary key is memcomparable-encoded (0xff after each 8-byte group), so it sorts
+      // into a later region.
       const fixture = { ...baseFixture, prefix: `fb/order/${baseFixture.prefix}` };
       const range = { prefix: "fb/" };
       const { client } = fixture;
@@ -127,12 +128,12 @@ function flashbackTests(backend: Backend): void {
       const { client, prefix } = fixture;
       const to = await writeTwoVersions(fixture);
       const cursor = await interruptFlashback(fixture, to);
-      let isOpen = false;
+      let hasRegionLeftFlashback = false;
       const crashingClient = await fixture.connect({
         interceptors: [async (call, next) => {
-          if (isOpen) throw new Error("crashed");
+          if (hasRegionLeftFlashback) throw new Error("crashed");
           const response = await next(call);
-          isOpen = call.method === "KvFlashbackToVersion";
+          hasRegionLeftFlashback = call.method === "KvFlashbackToVersion";
           return response;
         }],
       });
@@ -273,15 +274,15 @@ function failoverTests(backend: Backend): void {
 
   contract(backend, "failover: gc() resolves locks while a store is killed", options, async (fixture) => {
     await writeTwoVersions(fixture);
-    const staleCursor = await fixture.client.begin({ mode: "pessimistic" });
-    await staleCursor.sub(fixture.prefix).lock(["a1", "m1"]);
+    const lockHolder = await fixture.client.begin({ mode: "pessimistic" });
+    await lockHolder.sub(fixture.prefix).lock(["a1", "m1"]);
     await withStoreKilledAt(fixture, "KvScanLock", async (client) => {
       const targetTs = await client.pd.timestamp();
       assert.equal((await client.gc(targetTs, { waitMs: 0 })).safePoint, targetTs);
       assert.deepEqual(await lockedKeys({ ...fixture, client }), []);
       assert.deepEqual(await scanAll({ ...fixture, client }), NEW);
     });
-    await staleCursor.rollback();
+    await lockHolder.rollback();
   });
 
   contract(

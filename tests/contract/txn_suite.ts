@@ -188,8 +188,8 @@ export function txnSuite(backend: Backend): void {
     assert.deepEqual(entriesOf(await oldSnapshot.batchGet(["a", "b", "c"])), original);
     assert.equal(text(await oldSnapshot.get("a")), "1");
     assert.deepEqual(entriesOf(await reader.sub(fixture.prefix).scan({}).toArray()), original);
-    const nextTxn = (await fixture.client.snapshot({ ts: oldSnapshot.ts })).sub(fixture.prefix);
-    assert.deepEqual(entriesOf(await nextTxn.scan({}, { batchSize: 1 }).toArray()), original);
+    const sameTsSnapshot = (await fixture.client.snapshot({ ts: oldSnapshot.ts })).sub(fixture.prefix);
+    assert.deepEqual(entriesOf(await sameTsSnapshot.scan({}, { batchSize: 1 }).toArray()), original);
     const laterSnapshot = await snapshotNow(fixture);
     assert.deepEqual(entriesOf(await laterSnapshot.at(reader.startTs).scan({}).toArray()), original);
     assert.deepEqual(entriesOf(await laterSnapshot.scan({}).toArray()), { a: "2", c: "2" });

@@ -104,15 +104,15 @@ export async function changesUpTo(
   feed: AsyncIterable<ChangeEvent> | AsyncIterator<ChangeEvent, never>,
   ts: bigint,
 ): Promise<string[]> {
-  const closeState: string[] = [];
+  const received: string[] = [];
   const events = "next" in feed ? { [Symbol.asyncIterator]: () => ({ next: () => feed.next() }) } : feed;
   for await (const event of events) {
     for (const { key, value } of event.changes) {
-      closeState.push(`${utf8Decode(key)}=${value && utf8Decode(value)}`);
+      received.push(`${utf8Decode(key)}=${value && utf8Decode(value)}`);
     }
     if (event.kind === "resolved" && event.ts >= ts) break;
   }
-  return closeState;
+  return received;
 }
 
 /**

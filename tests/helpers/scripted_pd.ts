@@ -143,8 +143,8 @@ export class ScriptedPd {
     if (host === undefined) return undefined;
     if (this.leader === undefined) return { grpc: GRPC.UNAVAILABLE, text: "not leader" };
     if (host === `http://${this.leader}`) return "yes";
-    const recordedCall = `forwarded host "${host}" is not a client URL of the PD leader`;
-    return { grpc: GRPC.INVALID_ARGUMENT, text: `${recordedCall}: pd is not leader of cluster` };
+    const message = `forwarded host "${host}" is not a client URL of the PD leader`;
+    return { grpc: GRPC.INVALID_ARGUMENT, text: `${message}: pd is not leader of cluster` };
   }
 
   /** The default `GetMembers` response. */

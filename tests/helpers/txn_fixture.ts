@@ -114,7 +114,7 @@ export async function openRecording(
 ): Promise<RecordingClient> {
   const sent: SentAttempt[] = [];
   const events: ClientEvent[] = [];
-  const openClients = await fixture.open({
+  const client = await fixture.open({
     observe: (event) => events.push(event),
     ...options,
     interceptors: [(call, next) => {
@@ -123,7 +123,7 @@ export async function openRecording(
     }, ...options.interceptors ?? []],
   });
   return {
-    ...openClients,
+    ...client,
     events,
     sent,
     bodies: (method) => sent.filter((attempt) => attempt.method === method).map(({ body }) => body as never),
@@ -191,7 +191,7 @@ export async function locksIn(
     );
     for (const lock of response.locks) {
       const holders = lock.sharedLockInfos.length > 0 ? lock.sharedLockInfos : [lock];
-      for (const attempt of holders) found.push(`${utf8Decode(lock.key)}@${attempt.lockVersion}`);
+      for (const holder of holders) found.push(`${utf8Decode(lock.key)}@${holder.lockVersion}`);
     }
   }
   return found;
@@ -241,7 +241,7 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
   };
   const heartbeat = new Heartbeat(txn);
   const held: string[] = [];
-  const openClients: PessimisticLocksFixture = {
+  const locksFixture: PessimisticLocksFixture = {
     client,
     txn,
     heartbeat,
@@ -252,7 +252,7 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
       heartbeat,
       onHeld: (key, lock) => {
         held.push(text(key) as string);
-        openClients.onHeld(text(key) as string, lock);
+        locksFixture.onHeld(text(key) as string, lock);
       },
     }),
     operation,
@@ -262,7 +262,7 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
         key: utf8Encode(key.replace("!", "")),
         shouldNotExist: key.startsWith("!"),
       }));
-      return await clock.run(openClients.locks.lock(targets, {
+      return await clock.run(locksFixture.locks.lock(targets, {
         waitMs: 0,
         returnsValues: false,
         checksExistence: true,
@@ -278,5 +278,5 @@ export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFi
       return client.bodies("KvTxnHeartBeat").slice(before).map(({ primaryLock }) => text(primaryLock));
     },
   };
-  return openClients;
+  return locksFixture;
 }

@@ -153,7 +153,7 @@ for (const options of [{}, { ttlMs: HOUR_MS, touchAfterMs: 0 }]) {
         s,
       ) => [
         await call(s, "length"),
-        Object.values(await call(s, "all")).map((firstDb) => JSON.stringify(firstDb)).sort(),
+        Object.values(await call(s, "all")).map((storedSession) => JSON.stringify(storedSession)).sort(),
       ],
     },
     close: (s) => s.close?.(),

@@ -152,8 +152,8 @@ test("rate-limiter-flexible shares counters between limiter instances", async ()
   // deno-lint-ignore no-explicit-any
   const [firstInstance, secondInstance]: any[] = [new Limiter(options), new LimiterFromParts(options)];
   const settled = await Promise.allSettled(
-    [firstInstance, secondInstance, firstInstance, secondInstance, firstInstance].map((firstKeyv) =>
-      firstKeyv.consume("ada")
+    [firstInstance, secondInstance, firstInstance, secondInstance, firstInstance].map((instance) =>
+      instance.consume("ada")
     ),
   );
   assert.equal(settled.filter(({ status }) => status === "fulfilled").length, 3);
@@ -166,7 +166,7 @@ test("rate-limiter-flexible shares counters between limiter instances", async ()
   await assert.rejects(secondInstance.consume("bob"), { consumedPoints: 5 });
   assert.equal(await firstInstance.delete("ada"), true);
   assert.equal(await secondInstance.get("ada"), null);
-  for (const firstKeyv of [firstInstance, secondInstance]) await firstKeyv.close();
+  for (const instance of [firstInstance, secondInstance]) await instance.close();
 });
 
 test("a rate limiter with a prefix reads the counters and blocks of releases that ignored the prefix option", async () => {

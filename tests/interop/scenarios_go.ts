@@ -150,21 +150,21 @@ export const LAST_SCENARIO: Scenario = {
   name: "both clients reject reads below the GC safe point",
   run: async (context) => {
     const { pair, key } = context;
-    const oldEntries = await write(pair.ours, { [key("a")]: "old" });
+    const oldCommitTs = await write(pair.ours, { [key("a")]: "old" });
     const ts = await write(pair.go, { [key("a")]: "new" });
-    assert.equal(await pair.go.snapshot(oldEntries).get(key("a")), "old");
+    assert.equal(await pair.go.snapshot(oldCommitTs).get(key("a")), "old");
     assert.equal(await pair.go.collectGarbage(ts), ts);
     // Clients cache the safe point, so refresh client-go's and connect a new client.
     await pair.go.call("safePoint");
     const newClient = await pair.connectOurs();
     for (const client of [pair.go, newClient]) {
       assert.equal(
-        await errorKindOf(client.snapshot(oldEntries).get(key("a"))),
+        await errorKindOf(client.snapshot(oldCommitTs).get(key("a"))),
         "snapshot-too-old",
         client.name,
       );
       assert.equal(
-        await errorKindOf(client.snapshot(oldEntries).scan(context.range)),
+        await errorKindOf(client.snapshot(oldCommitTs).scan(context.range)),
         "snapshot-too-old",
         client.name,
       );

@@ -78,8 +78,8 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       assert.deepEqual(await contentOf(go, range), oldEntries, "before the commit");
       await txn.commit();
       const resolved = cluster.calls.get("KvResolveLock");
-      const readValue = await contentOf(go, range).finally(release);
-      assert.deepEqual(readValue, [[key("a"), "second"], [key("b"), "second"], [key("m"), "first"]]);
+      const content = await contentOf(go, range).finally(release);
+      assert.deepEqual(content, [[key("a"), "second"], [key("b"), "second"], [key("m"), "first"]]);
       assert.ok(cluster.calls.get("KvResolveLock") > resolved, "client-go resolved the locks");
       await assertContent(context, { a: "second", b: "second", m: "first" });
     },

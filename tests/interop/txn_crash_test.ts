@@ -173,17 +173,16 @@ async function abandonAll(
   const expected = abandonedTxns.flatMap(({ step, suffix }) => {
     return Object.entries(step.remainingLocks).map(([name, kind]) => `${name}${suffix} ${kind}`);
   }).sort();
-  const currentLocks = async (): Promise<string[]> => {
+  const listLocks = async (): Promise<string[]> => {
     return (await locksOf(pair.ours)).map(({ key, kind }) => `${key} ${kind}`);
   };
   await until(
-    async () =>
-      rules.flat().every(({ hits }) => hits > 0) && (await currentLocks()).join() === expected.join(),
+    async () => rules.flat().every(({ hits }) => hits > 0) && (await listLocks()).join() === expected.join(),
     "",
     15_000,
   )
     .catch(() => {});
-  assert.deepEqual(await currentLocks(), expected, "the locks that are left");
+  assert.deepEqual(await listLocks(), expected, "the locks that are left");
   for (const [i, txnRules] of rules.entries()) {
     assert.equal(
       txnRules.every(({ hits }) => hits > 0),
@@ -203,8 +202,8 @@ async function runAction(pair: Pair, recoveryCase: RecoveryCase): Promise<void> 
   const { step: { names, outcome }, action, suffix } = recoveryCase;
   const run = ACTIONS[action as keyof typeof ACTIONS];
   const expected = Object.fromEntries(names.map((name) => [name, outcome]));
-  const currentLocks = await withTimeout(run(recoveryCase), ACTION_TIMEOUT_MS);
-  if (currentLocks !== undefined) assert.deepEqual(currentLocks, expected);
+  const values = await withTimeout(run(recoveryCase), ACTION_TIMEOUT_MS);
+  if (values !== undefined) assert.deepEqual(values, expected);
   if (action === "write") return;
   for (const client of [pair.ours, pair.go]) {
     const latestSnapshot = client.snapshot(await client.timestamp());

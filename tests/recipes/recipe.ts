@@ -76,11 +76,11 @@ export async function openRecipe(page: string): Promise<RecipeFolder> {
 /** Installs the package as symlinks to this checkout. */
 async function installPackage(path: string): Promise<void> {
   const { exports, imports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
-  const inheritedEnv = join(path, "node_modules", "@tikv", "client");
-  await mkdir(inheritedEnv, { recursive: true });
-  for (const name of ["mod.ts", "src", "gen"]) await symlink(join(ROOT, name), join(inheritedEnv, name));
+  const packageDir = join(path, "node_modules", "@tikv", "client");
+  await mkdir(packageDir, { recursive: true });
+  for (const name of ["mod.ts", "src", "gen"]) await symlink(join(ROOT, name), join(packageDir, name));
   await writeFile(
-    join(inheritedEnv, "package.json"),
+    join(packageDir, "package.json"),
     JSON.stringify({ name: "@tikv/client", type: "module", exports }),
   );
   await writeFile(join(path, "package.json"), JSON.stringify({ type: "module" }));

@@ -374,15 +374,15 @@ test("[RPC-003] closeAddress() with a connection version closes connections up t
       const first = failureOf(transport.unary(endpoint, "/test/Hang", ONE, wireOptions()));
       await until(() => calls.length === 1, "the call arrived");
       transport.closeAddress(listener.address);
-      const oldCall = await first;
-      assertLost(oldCall, true);
+      const oldResponse = await first;
+      assertLost(oldResponse, true);
       const second = transport.unary(endpoint, "/test/Hang", ONE, wireOptions());
       await until(() => calls.length === 2, "the second call arrived");
-      transport.closeAddress(listener.address, oldCall.connection?.version);
+      transport.closeAddress(listener.address, oldResponse.connection?.version);
       assert.equal(transport.stats().streams, 1);
       transport.closeAddress("127.0.0.1:1", undefined);
       const callError = failureOf(second);
-      transport.closeAddress(listener.address, (oldCall.connection?.version ?? 0) + 1);
+      transport.closeAddress(listener.address, (oldResponse.connection?.version ?? 0) + 1);
       assertLost(await callError, true);
     }));
 });
@@ -501,14 +501,14 @@ test("[RPC-036] close() fails in-flight, queued and subsequent calls with a clos
     withTransport({}, async (transport) => {
       const silentPeer = await startPeer(() => {});
       const inFlight = failureOf(transport.unary(store(listener.address), "/test/Hang", ONE, wireOptions()));
-      const pendingCalls = failureOf(
+      const pendingCall = failureOf(
         transport.unary(store(silentPeer.address), "/test/A", ONE, wireOptions()),
       );
       const stream = collect(transport, store(listener.address), "/test/Hang");
       await until(() => calls.length === 2, "the calls arrived");
       await Promise.all([transport.close(), transport.close()]);
       assert.deepEqual(
-        [await inFlight, await pendingCalls].map(({ kind, isMaybeExecuted }) => ({ kind, isMaybeExecuted })),
+        [await inFlight, await pendingCall].map(({ kind, isMaybeExecuted }) => ({ kind, isMaybeExecuted })),
         [{ kind: "closed", isMaybeExecuted: true }, { kind: "closed", isMaybeExecuted: false }],
       );
       assert.equal((await stream.closed).origin, "transport");

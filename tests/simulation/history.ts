@@ -144,12 +144,12 @@ export class History {
     const expected = list.findLast(({ commitTs }) =>
       at === "newest" ? commitTs < (ownCommitTs ?? 0n) : commitTs <= at
     );
-    const writer = list.find((version) => version.value === value);
+    const readVersion = list.find((version) => version.value === value);
     assert.equal(
       value,
       expected?.value,
       `${nameOf(txn)} has read ${key} at ${at}: "${value}" of ${
-        writer === undefined ? "no committed transaction" : nameOf(writer.writer)
+        readVersion === undefined ? "no committed transaction" : nameOf(readVersion.writer)
       } and not "${expected?.value}" of ${
         expected === undefined ? "no transaction" : nameOf(expected.writer)
       }`,

@@ -130,11 +130,11 @@ export class Nemesis {
     if (random.int(2) === 0) {
       return await services.transferPrimary(0, undefined, { electionMs }).catch(ignoreRejection);
     }
-    const allFaults = services.servers().filter(({ kind }) => kind === "tso");
-    const selectedFaults = random.int(3) === 0 ? allFaults : [random.pick(allFaults)];
-    for (const { name } of selectedFaults) await services.stop(name, { electionMs });
+    const tsoServers = services.servers().filter(({ kind }) => kind === "tso");
+    const selectedServers = random.int(3) === 0 ? tsoServers : [random.pick(tsoServers)];
+    for (const { name } of selectedServers) await services.stop(name, { electionMs });
     await this.#sim.sleep(1_000 * random.next());
-    for (const { name } of selectedFaults) await services.start(name);
+    for (const { name } of selectedServers) await services.start(name);
   }
 
   async #freezePd(): Promise<void> {

@@ -186,11 +186,11 @@ export class RecordedTxn extends RecordedReads {
   async #unlessCanceled<T>(
     call: (options: CallOptions) => Promise<T>,
   ): Promise<{ readonly value: T } | undefined> {
-    const nextCancellation = this.#nextCancellation();
+    const cancellation = this.#nextCancellation();
     try {
-      return { value: await call(nextCancellation.options) };
+      return { value: await call(cancellation.options) };
     } catch (error) {
-      if (nextCancellation.isCauseOf(error)) return undefined;
+      if (cancellation.isCauseOf(error)) return undefined;
       throw error;
     }
   }

@@ -73,11 +73,13 @@ function formatMs(ms: number): string {
 
 /** Right-aligns the two time columns, which `formatTable()` would left-align as strings. */
 function alignRight(rows: readonly (readonly string[])[]): string[][] {
-  const widths = [2, 3].map((at) =>
-    Math.max(...rows.map((row) => row[at]?.length ?? 0), HEADERS[at]?.length ?? 0)
+  const widths = [2, 3].map((columnIndex) =>
+    Math.max(...rows.map((row) => row[columnIndex]?.length ?? 0), HEADERS[columnIndex]?.length ?? 0)
   );
   return rows.map((row) =>
-    row.map((cell, at) => at === 2 || at === 3 ? cell.padStart(widths[at - 2] ?? 0) : cell)
+    row.map((cell, columnIndex) =>
+      columnIndex === 2 || columnIndex === 3 ? cell.padStart(widths[columnIndex - 2] ?? 0) : cell
+    )
   );
 }
 
@@ -97,7 +99,7 @@ export type LatencyCategory =
   | "this process";
 
 /** Returns the time per category, longest first. The times add up to the duration of the span. */
-export function latencyBreakdown(root: RecordedSpan): [use: LatencyCategory, ms: number][] {
+export function latencyBreakdown(root: RecordedSpan): [category: LatencyCategory, ms: number][] {
   const spans = withDepth(root, 0);
   const boundaries = spans.flatMap((
     { span },

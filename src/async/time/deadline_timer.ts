@@ -22,7 +22,7 @@ export class DeadlineTimer {
     this.#expire = expire;
   }
 
-  /** Ensures that the timer fires no later than `dueAt`. */
+  /** Ensures that the timer fires no later than `expiresAt`. */
   arm(expiresAt: number): void {
     if (this.#isUnrefed) this.#timer?.keepAlive?.(true);
     this.#isUnrefed = false;

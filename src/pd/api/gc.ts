@@ -521,8 +521,8 @@ export class PdGc {
   readonly #keyspaceId: number;
 
   /** @internal */
-  constructor(calls: GcClient, run: PdOperationRunner, keyspaceId: number) {
-    this.#client = calls;
+  constructor(client: GcClient, run: PdOperationRunner, keyspaceId: number) {
+    this.#client = client;
     this.#run = run;
     this.#keyspaceId = keyspaceId;
   }

@@ -317,10 +317,10 @@ export class PdMeta {
   ): Promise<MessageShape<O>> {
     if (call.members !== undefined) return await this.#conn.callMembers(call.members, method, request, call);
     // Only callers that tolerate stale regions set `leaderOnly: false`.
-    const routerResponse = call.leaderOnly === false ? ROUTER_METHODS.get(method) : undefined;
-    if (routerResponse !== undefined) {
+    const routerMethod = call.leaderOnly === false ? ROUTER_METHODS.get(method) : undefined;
+    if (routerMethod !== undefined) {
       const response = await this.#features.routers.call(
-        routerResponse as DescMethodUnary<I, O>,
+        routerMethod as DescMethodUnary<I, O>,
         request,
         call,
       );

@@ -27,7 +27,7 @@ export async function splitAtKeys(
   // Count the new regions, because PD rounds its percentage up.
   const unsplitCount = newKeys.length - split.regionIds.length;
   if (unsplitCount <= 0) return split;
-  // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`), so split those
+  // PD skips under-replicated regions (`checkRegionValid` in `region_splitter.go`), so split those
   // directly on their stores.
   if (splitOnStores !== undefined) {
     return { finishedPercentage: 100, regionIds: await splitOnStores(newKeys, call.operation) };

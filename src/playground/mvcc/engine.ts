@@ -153,9 +153,9 @@ export class StoreTxnStatusCache {
     const now = this.#clock.now();
     this.#entries.delete(startTs);
     this.#entries.set(startTs, { commitTs, addedAt: now });
-    for (const [oldestLockTs, { addedAt }] of this.#entries) {
+    for (const [oldestStartTs, { addedAt }] of this.#entries) {
       if (now - addedAt < STATUS_CACHE_TTL_MS) break;
-      this.#entries.delete(oldestLockTs);
+      this.#entries.delete(oldestStartTs);
     }
   }
 

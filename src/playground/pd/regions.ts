@@ -266,7 +266,7 @@ function splitAt(cluster: Cluster, keys: readonly Uint8Array[]): { ids: bigint[]
   const byRegion = new Map<bigint, Uint8Array[]>();
   for (const key of keys) {
     const { id, start, peers } = cluster.regions.byKey(key);
-    // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`).
+    // PD skips under-replicated regions (`checkRegionValid` in `region_splitter.go`).
     if (peers.length < replicas || cluster.mvcc.flashbacks.has(id)) continue;
     const group = byRegion.get(id) ?? [];
     // TiKV drops split keys that are not in ascending order (`split_observer.rs`).

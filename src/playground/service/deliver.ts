@@ -139,17 +139,17 @@ export function unarySink(
   encode: (message: Message) => Uint8Array,
   disconnect: () => void,
 ): ResponseSink {
-  const response = (message: Message): void => {
+  const respond = (message: Message): void => {
     call.send(encode(message));
     call.end();
   };
   return {
-    response,
+    response: respond,
     corrupt: () => {
       call.send(CORRUPT_MESSAGE);
       call.end();
     },
-    respondWithWrongId: response,
+    respondWithWrongId: respond,
     end: (status) => call.end(status),
     fail: (status) => call.end(status),
     disconnect: () => {

@@ -243,9 +243,9 @@ export class RegionMap {
   }
 
   #update(region: Region): Region {
-    const oldRegions = this.#require(region.id);
-    this.#replace([oldRegions], [region]);
-    if (oldRegions.leader?.id !== region.leader?.id) this.#notify({ kind: "leader", region });
+    const oldRegion = this.#require(region.id);
+    this.#replace([oldRegion], [region]);
+    if (oldRegion.leader?.id !== region.leader?.id) this.#notify({ kind: "leader", region });
     return region;
   }
 
@@ -335,8 +335,8 @@ function storeSetKey(region: Region): string {
 }
 
 export function sortedUnique(keys: readonly Uint8Array[]): Uint8Array[] {
-  const sortedRegions = [...keys].sort(compareBytes);
-  return sortedRegions.filter((key, index) =>
-    index === 0 || compareBytes(key, sortedRegions[index - 1] ?? EMPTY) !== 0
+  const sortedKeys = [...keys].sort(compareBytes);
+  return sortedKeys.filter((key, index) =>
+    index === 0 || compareBytes(key, sortedKeys[index - 1] ?? EMPTY) !== 0
   );
 }

@@ -117,14 +117,14 @@ export function serveBatch(
     }
     if (cmd.case === "Empty") {
       const { testId, delayTime } = cmd.value;
-      const response = (): void => {
+      const respond = (): void => {
         push({
           id,
           response: { cmd: { case: "Empty", value: create(BatchCommandsEmptyResponseSchema, { testId }) } },
         });
         settle();
       };
-      return delayTime >= MIN_EMPTY_DELAY_MS ? cluster.schedule(Number(delayTime), response) : response();
+      return delayTime >= MIN_EMPTY_DELAY_MS ? cluster.schedule(Number(delayTime), respond) : respond();
     }
     if (command === undefined) {
       cluster.counts.add(cmd.case, `store-${host.scope.storeId}`);

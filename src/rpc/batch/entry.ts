@@ -347,12 +347,12 @@ export class EntryQueue implements EntryContainer {
 
   /** Removes and returns the unsettled entries, in order. */
   drain(): BatchEntry[] {
-    const queuedCount = this.queuedCount();
-    for (const entry of queuedCount) entry.container = undefined;
+    const entries = this.queuedCount();
+    for (const entry of entries) entry.container = undefined;
     this.#pendingCount = 0;
     this.#bytes = 0;
     this.#reset();
-    return queuedCount;
+    return entries;
   }
 
   #reset(): void {

@@ -27,9 +27,9 @@ export interface BatchLimits {
 
 export interface StreamPoolOwner {
   onResponses(responses: BatchResponses): void;
-  /** A batch was sent; `waiting` commands remain queued. */
+  /** A batch was sent; `queued` commands remain in the queue. */
   onBatch(commands: number, queued: number): void;
-  /** Called when `waiting` queued commands are blocked by flow control or the in-flight limit. */
+  /** Called when `queued` commands are blocked by flow control or the in-flight limit. */
   onBlocked?(queued: number): void;
   onLateResponse(): void;
   onUnknownId(id: number): void;

@@ -199,10 +199,10 @@ export class StoreChannel implements StreamPoolOwner {
   emitHung(thresholdMs: number): void {
     const { observer, clock } = this.#deps;
     if (observer === undefined) return;
-    const queued: PendingRequest[] = [...this.#pendingUnary];
-    for (const pool of this.#pools.values()) queued.push(...pool.pending());
+    const pendingRequests: PendingRequest[] = [...this.#pendingUnary];
+    for (const pool of this.#pools.values()) pendingRequests.push(...pool.pending());
     for (
-      const event of this.#hungRequests.find(queued, {
+      const event of this.#hungRequests.find(pendingRequests, {
         address: this.address,
         now: clock.now(),
         thresholdMs,
@@ -228,8 +228,8 @@ export class StoreChannel implements StreamPoolOwner {
     for (const entry of entries) void this.#resend(entry, forwardedHost);
   }
 
-  onAmbiguousClose(entries: BatchEntry[], attempt: AmbiguousClose): void {
-    void this.#diagnoseClose(entries, attempt);
+  onAmbiguousClose(entries: BatchEntry[], close: AmbiguousClose): void {
+    void this.#diagnoseClose(entries, close);
   }
 
   /**
@@ -308,8 +308,8 @@ export class StoreChannel implements StreamPoolOwner {
     const { command, trace, context, body } = request;
     if (!isRecorded(this.#deps, trace)) return await this.#unary(request);
     const startedAt = clock.now();
-    const queued: PendingRequest = { command, trace, startedAt };
-    this.#pendingUnary.add(queued);
+    const pendingRequest: PendingRequest = { command, trace, startedAt };
+    this.#pendingUnary.add(pendingRequest);
     const received = { bytes: 0 };
     let isError = true;
     let outcome: unknown;
@@ -321,9 +321,9 @@ export class StoreChannel implements StreamPoolOwner {
       outcome = error;
       throw error;
     } finally {
-      this.#pendingUnary.delete(queued);
+      this.#pendingUnary.delete(pendingRequest);
       recordAttempt({
-        ...queued,
+        ...pendingRequest,
         address: this.address,
         plain: request.plain,
         sentAt: startedAt,

@@ -79,7 +79,7 @@ export interface StoreCallOptions extends RequestTrace {
   readonly signal?: AbortSignal | undefined;
   /** 1 for the first attempt of the operation. */
   readonly attempt?: number | undefined;
-  /** Priority in the send queue. At `URGENT` or above, the request bypasses the in-flight limit. */
+  /** Send queue priority. At `HIGH_TASK_PRIORITY` or above, the request bypasses the in-flight limit. */
   readonly priority?: number | undefined;
   /** The target region, for capability checks that cover all of its replicas. */
   readonly region?: Replicas | undefined;
@@ -147,7 +147,7 @@ export class StoreClient {
       const call = (callOptions: StoreCallOptions): Promise<O> =>
         this.#callOnce(store, command, request, callOptions);
       return this.#collapse(key, {
-        timestampCheck: `call ${command.name} at ${store.address}`,
+        action: `call ${command.name} at ${store.address}`,
         options,
         call,
       });
@@ -254,15 +254,15 @@ export class StoreClient {
    */
   #collapse<O>(
     key: string,
-    { timestampCheck, options, call }: {
-      readonly timestampCheck: string;
+    { action, options, call }: {
+      readonly action: string;
       readonly options: StoreCallOptions;
       readonly call: (options: StoreCallOptions) => Promise<O>;
     },
   ): Promise<O> {
     return this.#collapsedCalls.run(key, {
       deadline: options.deadline,
-      action: timestampCheck,
+      action,
       // The shared RPC is cancelled only when its last waiter cancels.
       run: (signal) =>
         call({ ...options, deadline: Deadline.after(this.#deps.clock, COLLAPSED_TIMEOUT_MS, signal) }),

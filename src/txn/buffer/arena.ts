@@ -142,11 +142,11 @@ export class ChunkedInt32Array {
  */
 export class KeyList {
   readonly #bytes = new ByteArena();
-  readonly #rows: ChunkedInt32Array;
+  readonly #metadata: ChunkedInt32Array;
   #count = 0;
 
-  constructor(rows: ChunkedInt32Array) {
-    this.#rows = rows;
+  constructor(metadata: ChunkedInt32Array) {
+    this.#metadata = metadata;
   }
 
   /** The number of keys, which is also the latest ID. */
@@ -155,16 +155,16 @@ export class KeyList {
   }
 
   get capacityBytes(): number {
-    return this.#bytes.capacityBytes + this.#rows.capacityBytes;
+    return this.#bytes.capacityBytes + this.#metadata.capacityBytes;
   }
 
   /** Copies a key in and returns its ID. */
   add(key: Uint8Array): number {
     const id = ++this.#count;
     const offset = id * ROW_LENGTH;
-    this.#rows.reserve(offset + ROW_LENGTH);
-    this.#rows.set(offset, this.#bytes.add(key));
-    this.#rows.set(offset + KEY_LENGTH_COLUMN, key.length);
+    this.#metadata.reserve(offset + ROW_LENGTH);
+    this.#metadata.set(offset, this.#bytes.add(key));
+    this.#metadata.set(offset + KEY_LENGTH_COLUMN, key.length);
     return id;
   }
 
@@ -174,7 +174,7 @@ export class KeyList {
   }
 
   keyLength(id: number): number {
-    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH_COLUMN) & KEY_LENGTH_MASK;
+    return this.#metadata.get(id * ROW_LENGTH + KEY_LENGTH_COLUMN) & KEY_LENGTH_MASK;
   }
 
   /** Compares a key with `other`, starting at offset `from`. */
@@ -204,11 +204,11 @@ export class KeyList {
   }
 
   #address(id: number): number {
-    return this.#rows.get(id * ROW_LENGTH) >>> 0;
+    return this.#metadata.get(id * ROW_LENGTH) >>> 0;
   }
 }
 
-/** Integers per row. Column 0 is the key's arena address. */
+/** Integers per metadata row; there is one row per key ID. Column 0 is the key's arena address. */
 const ROW_LENGTH = 5;
 /** Column 1 holds the key length in its low 16 bits and the flags in its high 16 bits. */
 const KEY_LENGTH_COLUMN = 1;
@@ -223,35 +223,35 @@ export const TOMBSTONE_LENGTH = -1;
 export const EMPTY_VALUE = -2;
 
 /**
- * The value address, value length and flags of each entry ID. Shares its rows with `KeyList` for cache
+ * The value address, value length and flags of each entry ID. Shares its array with `KeyList` for cache
  * locality.
  */
 export class EntryStates {
-  #rows: ChunkedInt32Array;
+  #metadata: ChunkedInt32Array;
 
-  constructor(rows: ChunkedInt32Array = new ChunkedInt32Array()) {
-    this.#rows = rows;
+  constructor(metadata: ChunkedInt32Array = new ChunkedInt32Array()) {
+    this.#metadata = metadata;
   }
 
   get capacityBytes(): number {
-    return this.#rows.capacityBytes;
+    return this.#metadata.capacityBytes;
   }
 
   /** Allocates the row of an ID. A new row has no value and no flags. */
   reserve(id: number): void {
-    this.#rows.reserve((id + 1) * ROW_LENGTH);
+    this.#metadata.reserve((id + 1) * ROW_LENGTH);
   }
 
   /** The arena address of the value; meaningless without a value. */
   address(id: number): number {
     const offset = id * ROW_LENGTH;
-    return this.#rows.get(offset + ADDRESS_HIGH_COLUMN) * TWO_POW_32 +
-      (this.#rows.get(offset + ADDRESS_LOW_COLUMN) >>> 0);
+    return this.#metadata.get(offset + ADDRESS_HIGH_COLUMN) * TWO_POW_32 +
+      (this.#metadata.get(offset + ADDRESS_LOW_COLUMN) >>> 0);
   }
 
   /** The value length, {@linkcode NO_VALUE}, {@linkcode EMPTY_VALUE} or {@linkcode TOMBSTONE_LENGTH}. */
   length(id: number): number {
-    return this.#rows.get(id * ROW_LENGTH + VALUE_LENGTH_COLUMN);
+    return this.#metadata.get(id * ROW_LENGTH + VALUE_LENGTH_COLUMN);
   }
 
   valueBytes(id: number): number {
@@ -260,7 +260,7 @@ export class EntryStates {
   }
 
   flags(id: number): KeyFlags {
-    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH_COLUMN) >>> FLAGS_SHIFT;
+    return this.#metadata.get(id * ROW_LENGTH + KEY_LENGTH_COLUMN) >>> FLAGS_SHIFT;
   }
 
   /** Whether the entry has a value, a tombstone or a flag. */
@@ -271,14 +271,14 @@ export class EntryStates {
   setValue(id: number, address: number, length: number): void {
     const offset = id * ROW_LENGTH;
     // `Int32Array` keeps the low 32 bits.
-    this.#rows.set(offset + ADDRESS_LOW_COLUMN, address);
-    this.#rows.set(offset + ADDRESS_HIGH_COLUMN, Math.floor(address / TWO_POW_32));
-    this.#rows.set(offset + VALUE_LENGTH_COLUMN, length);
+    this.#metadata.set(offset + ADDRESS_LOW_COLUMN, address);
+    this.#metadata.set(offset + ADDRESS_HIGH_COLUMN, Math.floor(address / TWO_POW_32));
+    this.#metadata.set(offset + VALUE_LENGTH_COLUMN, length);
   }
 
   setFlags(id: number, flags: KeyFlags): void {
     const offset = id * ROW_LENGTH + KEY_LENGTH_COLUMN;
-    this.#rows.set(offset, (this.#rows.get(offset) & KEY_LENGTH_MASK) | (flags << FLAGS_SHIFT));
+    this.#metadata.set(offset, (this.#metadata.get(offset) & KEY_LENGTH_MASK) | (flags << FLAGS_SHIFT));
   }
 
   copy(id: number, from: EntryStates, source: number): void {
@@ -288,7 +288,7 @@ export class EntryStates {
 
   /** Adopts the rows of `from`, which must not be used afterwards. */
   adopt(from: EntryStates): void {
-    this.#rows = from.#rows;
+    this.#metadata = from.#metadata;
   }
 }
 

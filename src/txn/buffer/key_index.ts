@@ -13,9 +13,9 @@ export class KeyIndex {
   readonly #table: KeyHashTable;
   readonly #order: KeyOrder;
 
-  /** `rows` may be shared with `EntryStates`. */
-  constructor(rows: ChunkedInt32Array = new ChunkedInt32Array()) {
-    this.#keys = new KeyList(rows);
+  /** `metadata` holds fixed-width fields per key ID. `EntryStates` may keep its fields in the same array. */
+  constructor(metadata: ChunkedInt32Array = new ChunkedInt32Array()) {
+    this.#keys = new KeyList(metadata);
     this.#table = new KeyHashTable(this.#keys);
     this.#order = new KeyOrder(this.#keys, this.#table);
   }

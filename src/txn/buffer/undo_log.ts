@@ -170,15 +170,15 @@ export class UndoLog {
    * relocates a record's value.
    */
   remapIds(ids: Int32Array, move: (states: EntryStates, id: number) => void): void {
-    const latest: number[] = [];
+    const latestRecords: number[] = [];
     for (let record = 0; record < this.#entries.length; record++) {
       const entry = ids[this.#entries[record] as number] as number;
       this.#entries[record] = entry;
-      while (latest.length < entry) latest.push(-1);
-      latest[entry] = this.#base + record;
+      while (latestRecords.length < entry) latestRecords.push(-1);
+      latestRecords[entry] = this.#base + record;
       move(this.#records, record);
     }
-    this.#latestRecords = latest;
+    this.#latestRecords = latestRecords;
   }
 
   /** The IDs that records reference, with duplicates. */

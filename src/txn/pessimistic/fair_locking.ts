@@ -22,8 +22,9 @@ export interface FairLockOptions {
 }
 
 /**
- * The provisional locks of one statement: those of the current run, and those of the previous run that the
- * current one has not requested yet. The latter get a pessimistic rollback when the current run ends.
+ * The provisional locks of one statement: those of the current attempt, and those of the previous attempt
+ * that the current one has not requested yet. The latter get a pessimistic rollback when the current attempt
+ * ends.
  */
 export class StatementLocks {
   readonly #formatKey: (key: Uint8Array) => string;
@@ -40,7 +41,7 @@ export class StatementLocks {
     this.#formatKey = formatKey;
   }
 
-  /** The locks of the current run. */
+  /** The locks of the current attempt. */
   get current(): KeyMap<FairLock> {
     return this.#current;
   }
@@ -49,12 +50,12 @@ export class StatementLocks {
     return this.#current.size + this.#previous.size;
   }
 
-  /** Whether the current run chose the transaction's primary. */
+  /** Whether the current attempt chose the transaction's primary. */
   get hasChosenPrimary(): boolean {
     return this.#primary !== undefined;
   }
 
-  /** Whether the current or the previous run has locked the key. */
+  /** Whether the current or the previous attempt has locked the key. */
   has(key: Uint8Array): boolean {
     return this.#current.has(key) || this.#previous.has(key);
   }
@@ -64,14 +65,14 @@ export class StatementLocks {
     yield* this.#previous.keys();
   }
 
-  /** The keys of the previous run that the current one has not requested. */
+  /** The keys of the previous attempt that the current one has not requested. */
   unused(): Uint8Array[] {
     return [...this.#previous.keys()];
   }
 
   /**
-   * Returns the previous run's primary if it is in `targets`. The previous run's locks can be reused only
-   * with the same primary.
+   * Returns the previous attempt's primary if it is in `targets`. The previous attempt's locks can be reused
+   * only with the same primary.
    */
   lastPrimaryIn(targets: readonly LockTarget[]): Uint8Array | undefined {
     const previous = this.#previousPrimary;
@@ -80,14 +81,14 @@ export class StatementLocks {
       : undefined;
   }
 
-  /** Records the primary that the current run chose; undefined resets it. */
+  /** Records the primary that the current attempt chose; undefined resets it. */
   choosePrimary(primary: Uint8Array | undefined): void {
     this.#primary = primary;
   }
 
   /**
-   * Reuses a lock of the previous run without an RPC, or returns undefined. Its conflictTs is cleared,
-   * because the conflict applied to that run's older forUpdateTs.
+   * Reuses a lock of the previous attempt without an RPC, or returns undefined. Its conflictTs is cleared,
+   * because the conflict applied to that attempt's older forUpdateTs.
    */
   reuse(target: LockTarget, options: FairLockOptions, now: number): LockedKey | undefined {
     const { key, shouldNotExist } = target;
@@ -123,8 +124,8 @@ export class StatementLocks {
   }
 
   /**
-   * Starts the next run. Returns the keys to roll back: those that the previous run locked and the run that
-   * just ended did not request again.
+   * Starts the next attempt. Returns the keys to roll back: those that the previous attempt locked and the
+   * attempt that just ended did not request again.
    */
   next(now: number): Uint8Array[] {
     const unused = this.unused();
@@ -148,7 +149,7 @@ export class StatementLocks {
   }
 }
 
-/** Copies the value, because each run of the statement may modify the one that it receives. */
+/** Copies the value, because each attempt of the statement may modify the one that it receives. */
 function withCopiedValue(locked: LockedKey): LockedKey {
   return { ...locked, value: locked.value && copyBytes(locked.value) };
 }

@@ -23,8 +23,8 @@ export type ReadScanOptions<K = never> = ScanOptions<K>;
 /**
  * Reads at one timestamp. Implemented by snapshots and by transactions, which also see their own writes.
  *
- * All calls accept `signal` and `timeoutMs`. Reads wait for the locks of committing transactions, and resolve
- * locks whose TTL has expired.
+ * All calls accept `signal` and `timeoutMs`. A read waits for the lock of a committing transaction, unless it
+ * can push that transaction's min_commit_ts past the read timestamp. It resolves locks whose TTL has expired.
  */
 export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   /** Reads the value of a key; `undefined` if there is none. */

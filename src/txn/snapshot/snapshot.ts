@@ -258,11 +258,11 @@ export class SnapshotViewSource implements ByteSource {
     hints?: ReadHints,
   ): Promise<KeyMap<VersionedBytes | undefined>> {
     const name = hints?.needsCommitTs === true ? "snapshot.batchGetVersioned" : READ_NAMES.batchGet;
-    const encodedKey = encodeAll(keys, encode, this.clock);
+    const encodedKeys = encodeAll(keys, encode, this.clock);
     return this.#run(
       name,
       options,
-      (operation) => this.reads.batchGetVersioned(encodedKey, operation, hints),
+      (operation) => this.reads.batchGetVersioned(encodedKeys, operation, hints),
     );
   }
 

@@ -161,9 +161,9 @@ function encodeRequest(keyPrefix: Uint8Array): Uint8Array {
   const writer = new ProtoWriter(32);
   if (keyPrefix.length === 0) return writer.finish();
   writer.tag(4, 2);
-  const requestData = writer.fork();
+  const ruleStart = writer.fork();
   writer.tag(1, 2).varint(0).tag(2, 2).bytes(keyPrefix);
-  return writer.join(requestData).finish();
+  return writer.join(ruleStart).finish();
 }
 
 /** Decodes a `tipb.ChecksumResponse`. */

@@ -325,17 +325,17 @@ test("[TXN-187] closing the client during the prepare phase reports that regions
   const { client, cluster, run } = fixture;
   const to = await seedVersions(fixture);
   const other = await run(connect(cluster, { dataMode: "txn" }));
-  let prepareCount: Promise<void> | undefined;
+  let closePromise: Promise<void> | undefined;
   const flashback = other.ranges.flashback(RANGE, {
     to,
     concurrency: 1,
     onProgress: ({ regions }) => {
-      if (regions === 2) prepareCount ??= other.close({ timeoutMs: 0 });
+      if (regions === 2) closePromise ??= other.close({ timeoutMs: 0 });
     },
   });
   const error = await rejectsKind(run(flashback), "region-unavailable");
   assert.match(error.message, /without changing data: Some regions refuse/);
-  await run(prepareCount ?? Promise.reject(new Error("it was not closed")));
+  await run(closePromise ?? Promise.reject(new Error("it was not closed")));
   assert.ok((await run(client.ranges.cancelFlashback(RANGE))).regions >= 2);
   assert.equal(await fixture.read(), CHANGED);
 });

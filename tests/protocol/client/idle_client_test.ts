@@ -269,12 +269,12 @@ test("acquireGcBarrier() prevents the idle shutdown, so that barrier renewals fo
   await using fixture = await start();
   const { clock, client } = fixture;
   for (const end of ["release", "detach"] as const) {
-    const openHandles = await clock.run(client.acquireGcBarrier({ name: end }));
+    const barrier = await clock.run(client.acquireGcBarrier({ name: end }));
     await clock.advance(3 * IDLE_MS);
     fixture.events.length = 0;
     await clock.advance(61_000);
     assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
-    await clock.run(openHandles[end]());
+    await clock.run(barrier[end]());
     await fixture.becomeIdle();
   }
 });

@@ -364,12 +364,12 @@ test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects a
     txn.put("new", "x");
     txn.rollbackTo(savepoint);
     assert.equal(txn.keyCount, 1);
-    const asyncCalls = txn.savepoint();
+    const laterSavepoint = txn.savepoint();
     txn.put("k", "v3");
     txn.rollbackTo(savepoint);
     txn.put("k", "v4");
     txn.rollbackTo(savepoint);
-    if (asyncCalls !== savepoint) throwsKind(() => txn.rollbackTo(asyncCalls), "misuse");
+    if (laterSavepoint !== savepoint) throwsKind(() => txn.rollbackTo(laterSavepoint), "misuse");
     throwsKind(() => other.rollbackTo(savepoint), "misuse");
   }));
   await run(other.rollback());

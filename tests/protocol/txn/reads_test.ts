@@ -150,9 +150,9 @@ test("[TXN-163] CheckTxnStatus is retried after a region error", async () => {
 });
 
 test("[T-31] [TXN-164] a failed background ResolveLock is a warning, not a read error", async () => {
-  const rejection = { ...EMPTY_RESPONSE, error: create(KeyErrorSchema, { abort: "no" }) };
+  const errorResponse = { ...EMPTY_RESPONSE, error: create(KeyErrorSchema, { abort: "no" }) };
   const { snapshot, clock, events } = scriptedFixture(({ method }, round) => {
-    if (method === "KvResolveLock") return rejection;
+    if (method === "KvResolveLock") return errorResponse;
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
   });

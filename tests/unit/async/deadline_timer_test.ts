@@ -6,7 +6,7 @@ import type { Clock, Timer } from "../../../src/async/time/clock.ts";
 import { DeadlineTimer } from "../../../src/async/time/deadline_timer.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
-test("DeadlineTimer reuses its timer after pause(), and keeps the process alive only while armed", async () => {
+test("DeadlineTimer reuses its timer after unref(), and keeps the process alive only while armed", async () => {
   const manualClock = new ManualClock(0);
   const timers: { isKept: boolean }[] = [];
   const clock: Clock = {

@@ -135,8 +135,8 @@ test("find() matches the exact index value, and accepts the prefix scan cursors 
     await client.transaction(async (txn) => {
       for (const [i, path] of values.entries()) await paths.in(txn).put(`${i}`, path);
     });
-    const { plain, once } = paths.in(await client.snapshot());
-    for (const index of [plain, once]) {
+    const { plain, once: uniqueIndex } = paths.in(await client.snapshot());
+    for (const index of [plain, uniqueIndex]) {
       for (const [i, value] of values.entries()) {
         for (const limit of [1, 9]) {
           assert.deepEqual(await index.find(value, { limit }).toArray(), [{ key: `${i}`, value }]);

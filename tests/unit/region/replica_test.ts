@@ -123,7 +123,7 @@ describe("ReplicaSelector", () => {
     assert.equal(formatTarget(selector.next()), "leader 1");
   });
 
-  it("onLeaderKnown() gives the hinted peer one more attempt after its attempts are exhausted", () => {
+  it("onLeaderHint() gives the hinted peer one more attempt after its attempts are exhausted", () => {
     const { region, selector } = setup();
     for (let i = 0; i < 10; i++) next(selector);
     assert.equal(next(selector).state, "probe");

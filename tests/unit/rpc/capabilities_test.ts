@@ -48,7 +48,7 @@ test("an unknown version is assumed to support every capability except those who
   }
 });
 
-test("requirement() reports the minimum version for the server's major version", () => {
+test("describeRequirement() reports the minimum version for the server's major version", () => {
   assert.deepEqual(
     ["7.5.1", "8.5.5", "9.0.0-beta.1"].map((version) =>
       describeRequirement(SHARED_LOCKS, { node: "store 4", version })

@@ -12,7 +12,7 @@ import {
   parseGrpcTimeout,
 } from "../../../src/rpc/grpc_metadata.ts";
 
-test("metadataOfHeaders() drops pseudo-headers, joins repeated values and leaves -bin values encoded", () => {
+test("headersToMetadata() drops pseudo-headers, joins repeated values and leaves -bin values encoded", () => {
   assert.deepEqual(
     headersToMetadata({ ":status": 200, "a": "1", "b": ["x", "y"], "c-bin": "AAE=", "d": undefined }),
     { "a": "1", "b": "x, y", "c-bin": "AAE=" },
@@ -45,7 +45,7 @@ test("assertMetadata() rejects invalid or reserved names and invalid values", ()
   }
 });
 
-test("statusOfHeaders() parses the code and message, and maps an invalid code to UNKNOWN", () => {
+test("parseGrpcStatus() parses the code and message, and maps an invalid code to UNKNOWN", () => {
   assert.deepEqual(parseGrpcStatus({ "grpc-status": "0" }), { code: 0, message: "" });
   assert.deepEqual(parseGrpcStatus({ "grpc-status": "14", "grpc-message": "no%20leader" }), {
     code: 14,

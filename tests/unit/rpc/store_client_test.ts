@@ -109,10 +109,10 @@ test("[RPC-020] interceptors run once for a collapsed request, and its callers t
 
 test("[RPC-019] one caller's timeout does not cancel a collapsed request", async () => {
   const store = new ScriptedStore();
-  const [shortCall, longCalls] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
+  const [shortCall, longCall] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
   await assert.rejects(store.clock.run(shortCall), TimeoutError);
   store.stream(0).respond(store.stream(0).batches.flat());
-  await longCalls;
+  await longCall;
   assert.equal(store.clock.pendingTimers, 0);
 });
 

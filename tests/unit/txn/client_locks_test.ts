@@ -132,7 +132,7 @@ test("[TXN-169] waiting() lists blocked readers and is empty after they finish",
   assert.deepEqual(locks.waiting(), []);
 });
 
-test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async () => {
+test("[TXN-169] lockWaits.list() includes blocked Prewrite and PessimisticLock requests", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const client = await openRecording(fixture);

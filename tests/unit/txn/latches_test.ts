@@ -82,9 +82,9 @@ test("[TXN-088] acquire() fails if the key was committed after startTs, and succ
 test("[T-68] [TXN-088] releasing a latch without a commitTs causes no write conflict for its waiters", async () => {
   const { clock, acquire, latches } = setUp();
   const failed = await acquire("k", at(1));
-  const waiters = acquire("k", at(0));
+  const waiter = acquire("k", at(0));
   failed.release();
-  const next = await waiters;
+  const next = await waiter;
   next.release();
   assert.equal(latches.size, 0);
   assert.equal(await stateOf(clock, acquire("k", at(0))), "held");
@@ -129,10 +129,10 @@ test("[TXN-088] an abort or timeout cancels a wait, and the latch passes to the 
   longHolder.release();
   // A latch granted and aborted in the same tick must not leak.
   const nextHolder = await acquire("z", at(2));
-  const lateWaiter = new AbortController();
-  const granted = acquire("z", at(3), lateWaiter.signal);
+  const abortController = new AbortController();
+  const granted = acquire("z", at(3), abortController.signal);
   const failed = granted.then((guard) => guard.release(), () => {});
-  lateWaiter.abort(reason);
+  abortController.abort(reason);
   nextHolder.release();
   await failed;
   assert.equal(await stateOf(clock, acquire("z", at(4))), "held");

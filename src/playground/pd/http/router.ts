@@ -80,7 +80,7 @@ function serve(
 ): void {
   const { cluster, member } = scope;
   cluster.counts.add(name, member.name);
-  const response = (message: Message): void => {
+  const sendResponse = (message: Message): void => {
     const { typeUrl, value } = message as Any;
     respond(call, Number(typeUrl), value);
   };
@@ -92,8 +92,8 @@ function serve(
     target: () => ({ method: name, storeId: undefined, member: member.name, regionId: undefined, keys: [] }),
     output: AnySchema,
     sink: {
-      response,
-      respondWithWrongId: response,
+      response: sendResponse,
+      respondWithWrongId: sendResponse,
       corrupt: () => respond(call, 200, "{"),
       end,
       fail: end,

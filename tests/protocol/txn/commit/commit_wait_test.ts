@@ -120,7 +120,7 @@ test("[TXN-078] commitAfter() validates its arguments and is rejected during a c
   await fixture.run(commitPromise);
 });
 
-/** Delays that can occur after the prewrite. */
+/** Delays during a commit: after the prewrite in 2PC, before it in async commit. */
 const WAITS: Readonly<Record<string, (fixture: CommitFixture) => BeginOptions>> = {
   "a timestamp of another cluster": (fixture) => ({
     commitWait: { untilTs: timestampIn(fixture, 8_000), timeoutMs: 10_000 },

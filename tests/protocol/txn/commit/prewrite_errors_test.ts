@@ -104,13 +104,13 @@ test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that 
   }
   // The commit waits until both holders have released their locks.
   const txn = await fixture.beginWithWrites(["s"], { commit: "2pc" });
-  const committingTxn = txn.commit();
+  const commitPromise = txn.commit();
   await fixture.settle(500);
   assert.equal(txn.state, "committing");
   const checks = new Set(fixture.bodies("CheckTxnStatus").map(({ primaryKey }) => textOf([primaryKey])[0]));
   assert.deepEqual(checks, new Set(["p", "q"]));
   for (const holder of holders) await fixture.run(holder.rollback());
-  await fixture.run(committingTxn);
+  await fixture.run(commitPromise);
   assert.deepEqual(await fixture.read("s"), ["s"]);
 });
 
@@ -189,10 +189,10 @@ test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets 
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "2pc" });
   fixture.fault("KvPrewrite", fault.dropResponse());
   fixture.fault({ method: "KvPrewrite", skip: 1, times: 1 }, fault.delay(1));
-  const committingTxn = txn.commit();
+  const commitPromise = txn.commit();
   await fixture.settle(500);
   await fixture.cluster.split("e");
-  await fixture.run(committingTxn);
+  await fixture.run(commitPromise);
   assert.deepEqual(
     fixture.bodies("Prewrite").map(({ mutations, context }) => [keysOf(mutations), context?.isRetryRequest]),
     [["af", false], ["af", true], ["a", true], ["f", true]],
@@ -398,7 +398,7 @@ test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadloc
 
 test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the older fails and the younger commits", async () => {
   await using fixture = await CommitFixture.start();
-  const olderTs = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  const olderTxn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   const youngerTxn = await fixture.begin({ commit: "2pc" });
   for (const key of ["a", "x"]) youngerTxn.put(key, "younger");
   // Each transaction locks one key and encounters the other's lock on the second key.
@@ -406,8 +406,8 @@ test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the 
   fixture.fault({ method: "KvPrewrite", regionId: second, times: 1 }, fault.delay(1_000));
   fixture.fault({ method: "KvPrewrite", regionId: first, skip: 1, times: 1 }, fault.delay(1_000));
   const before = fixture.clock.now();
-  const committingTxn = [failureOf(olderTs.commit()), youngerTxn.commit().then(() => "committed")];
-  const outcomes = await fixture.run(Promise.all(committingTxn)) as [{ kind: string }, string];
+  const commits = [failureOf(olderTxn.commit()), youngerTxn.commit().then(() => "committed")];
+  const outcomes = await fixture.run(Promise.all(commits)) as [{ kind: string }, string];
   assert.deepEqual([outcomes[0].kind, outcomes[1]], ["write-conflict", "committed"]);
   assert.ok(fixture.clock.now() - before < 10_000);
   assert.deepEqual(await fixture.read("a", "x"), ["younger", "younger"]);

@@ -143,7 +143,7 @@ async function runFaultPoint({ path, event, eventAt, crashesAfter }: FaultPoint)
   const before = [hasInterfered ? "10" : "0", "0", "0", "0"];
   if (crashesAfter === Infinity) assert.equal(outcome, "committed", label);
   if (outcome === "committed") assert.deepEqual(values, after, label);
-  else assert.ok([after, before].some((lockedValues) => lockedValues.join() === values.join()), label);
+  else assert.ok([after, before].some((expected) => expected.join() === values.join()), label);
   // A new transaction must get the locks within their TTL.
   await clock.run(
     other.txns.run((txn) => txn.lock(KEYS), { mode: "pessimistic", timeoutMs: 60_000 }),
@@ -176,9 +176,9 @@ let pointCount = 0;
 for (const [name, path] of Object.entries(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
     test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] pessimistic locking is atomic with a fault at each request (${name}, ${event})`, async () => {
-      const lockedValues = await runFaultPoint({ path, event, eventAt: 0, crashesAfter: Infinity });
-      assert.ok(lockedValues > 0);
-      for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : lockedValues); eventAt++) {
+      const totalRequests = await runFaultPoint({ path, event, eventAt: 0, crashesAfter: Infinity });
+      assert.ok(totalRequests > 0);
+      for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : totalRequests); eventAt++) {
         const requests = await runFaultPoint({ path, event, eventAt, crashesAfter: Infinity });
         pointCount++;
         // Without an event, the client crashes after every request; with an event, after every fourth.

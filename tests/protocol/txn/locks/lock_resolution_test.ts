@@ -331,15 +331,15 @@ test("[TXN-168] forceResolve() returns false on a region error and fails if a tr
     ),
     false,
   );
-  const aliveStatus = scriptedFixture(() => ({
+  const aliveFixture = scriptedFixture(() => ({
     ...EMPTY_RESPONSE,
     lockTtl: 9n,
     commitVersion: 0n,
     action: Action.NoAction,
   }));
   await assert.rejects(
-    aliveStatus.clock.run(
-      aliveStatus.locks.forceResolve([lockOf("s")], region, { operation: aliveStatus.operation() }),
+    aliveFixture.clock.run(
+      aliveFixture.locks.forceResolve([lockOf("s")], region, { operation: aliveFixture.operation() }),
     ),
     hasKind("protocol"),
   );
@@ -367,7 +367,7 @@ test("[T-34] [TXN-168] each shared lock is resolved separately, and the enclosin
     if (isGc) await fixture.clock.run(fixture.locks.forceResolve([wrapper], region, { operation }));
     else await fixture.clock.run(fixture.locks.resolve([wrapper], WRITE, operation));
     const requestBodies = (method: string): Record<string, unknown>[] =>
-      fixture.regions.sent.filter((taggedSnapshot) => taggedSnapshot.method === method).map(({ body }) =>
+      fixture.regions.sent.filter((request) => request.method === method).map(({ body }) =>
         body as Record<string, unknown>
       );
     assert.deepEqual(requestBodies("KvCheckTxnStatus").map(({ lockTs }) => lockTs), [LOCK_TS, LOCK_TS + 1n]);

@@ -41,7 +41,7 @@ for (const [name, read] of Object.entries(READS)) {
       unlocked: "new",
       "made/unlocked": "new",
     });
-    await clock.run(otherClient.txns.run((result) => result.delete("deleted")));
+    await clock.run(otherClient.txns.run((otherTxn) => otherTxn.delete("deleted")));
     await clock.run(txn.lock(["changed", "deleted", "made"]));
     const values: Record<string, string | undefined> = {};
     for (const key of ["changed", "deleted", "made", "unlocked", "made/unlocked"]) {
@@ -94,11 +94,11 @@ test("a scan's limit accounts for locked keys that were created or deleted after
   await seed(fixture, client, Object.fromEntries(keys.map((key) => [key, "old"])));
   const txn = await begin(fixture, client);
   const otherClient = await openRecording(fixture);
-  await clock.run(otherClient.txns.run((result) => {
-    result.delete("a");
-    result.delete("c");
-    result.put("d", "new");
-    result.put("x", "new");
+  await clock.run(otherClient.txns.run((otherTxn) => {
+    otherTxn.delete("a");
+    otherTxn.delete("c");
+    otherTxn.put("d", "new");
+    otherTxn.put("x", "new");
   }));
   await clock.run(txn.lock(["a", "c", "d", "x"]));
   const range = { start: "a", end: "z" };

@@ -189,7 +189,7 @@ test("[TXN-055] entries() stays valid when the buffer is modified during iterati
   }
 });
 
-test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
+test("[TXN-131] drain() moves out all writes and leaves flags-only keys", () => {
   const buffer = new WriteBuffer({ maxKeys: 3 });
   buffer.put(A, b("1"), ["presume-not-exists"]);
   buffer.delete(B);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `WriteBuffer` snapshots, `changes()`, `hold()` and memory accounting.
+// `WriteBuffer` snapshots, `changes()`, `freeze()` and memory accounting.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -135,7 +135,7 @@ test("[TXN-059] discardValues() frees the values and keeps keys and flags, and l
   assert.equal(buffer.flags(A), KEY_FLAG.locked | KEY_FLAG.assertExist);
 });
 
-test("[TXN-061] [T-73] hold() makes the buffer read-only until every hold is released", () => {
+test("[TXN-061] [T-73] freeze() makes the buffer read-only until every freeze is released", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   const checkpoint = buffer.checkpoint();

@@ -90,7 +90,7 @@ test("[T-24] a missing primary is not rolled back before the lock expires", () =
   }
 });
 
-test("[T-22] [TXN-007] [ORA-006] remainingMs() is positive up to and including the last millisecond of the TTL", () => {
+test("[T-22] [TXN-007] [ORA-006] msUntilExpiry() is positive up to and including the last millisecond of the TTL", () => {
   const startTs = 1_000n << 18n;
   const at = (ms: bigint): bigint => (ms << 18n) + 5n;
   assert.equal(msUntilExpiry(startTs, 3_000, at(1_000n)), 3_001);
@@ -157,7 +157,7 @@ test("[TXN-160] [T-26] decodeTxnStatus() distinguishes a released pessimistic lo
 
 test("[TXN-161] [T-29] [T-30] TxnStatusCache is a bounded LRU of final statuses and async commit keys", () => {
   const cache = new TxnStatusCache(2);
-  const [subject, secondTxn, thirdTxn] = [1n, 2n, 3n].map((startTs) => ({
+  const [firstTxn, secondTxn, thirdTxn] = [1n, 2n, 3n].map((startTs) => ({
     startTs,
     primary: bytes("p"),
   })) as [
@@ -165,18 +165,18 @@ test("[TXN-161] [T-29] [T-30] TxnStatusCache is a bounded LRU of final statuses 
     TxnId,
     TxnId,
   ];
-  cache.add(subject, { state: "committed", commitTs: 5n }, [bytes("a")]);
+  cache.add(firstTxn, { state: "committed", commitTs: 5n }, [bytes("a")]);
   cache.add(secondTxn, { state: "rolled-back" });
-  assert.deepEqual(cache.get(subject)?.lockedKeys.map(text), ["a"]);
+  assert.deepEqual(cache.get(firstTxn)?.lockedKeys.map(text), ["a"]);
   cache.add(thirdTxn, { state: "rolled-back" });
   assert.deepEqual([cache.size, cache.get(secondTxn)], [2, undefined]);
-  cache.markResolved(subject);
-  assert.deepEqual(cache.get(subject), { status: { state: "committed", commitTs: 5n }, lockedKeys: [] });
+  cache.markResolved(firstTxn);
+  assert.deepEqual(cache.get(firstTxn), { status: { state: "committed", commitTs: 5n }, lockedKeys: [] });
   // Adding the same status again is allowed; a different one indicates corruption.
-  cache.add(subject, { state: "committed", commitTs: 5n });
-  throwsKind(() => cache.add(subject, { state: "committed", commitTs: 6n }), "protocol");
-  throwsKind(() => cache.add(subject, { state: "rolled-back" }), "protocol");
-  assert.equal(cache.get({ ...subject, primary: bytes("q") }), undefined);
+  cache.add(firstTxn, { state: "committed", commitTs: 5n });
+  throwsKind(() => cache.add(firstTxn, { state: "committed", commitTs: 6n }), "protocol");
+  throwsKind(() => cache.add(firstTxn, { state: "rolled-back" }), "protocol");
+  assert.equal(cache.get({ ...firstTxn, primary: bytes("q") }), undefined);
 });
 
 test("[TXN-165] SecondaryStatuses reaches the same outcome in any response order", () => {

@@ -371,13 +371,13 @@ test("[TXN-121] a lock call still pending when its statement fails is canceled",
   const txn = await begin(fixture, client);
   const startTime = clock.now();
   let pendingLock: Promise<unknown> | undefined;
-  const failingCalls = txn.statement(async () => {
+  const failingStatement = txn.statement(async () => {
     pendingLock = txn.lock(["held"]);
     pendingLock.catch(() => {});
     await txn.get("x");
     throw new Error("of the body");
   }, CURRENT);
-  await assert.rejects(clock.run(failingCalls), /of the body/);
+  await assert.rejects(clock.run(failingStatement), /of the body/);
   await assert.rejects(clock.run(pendingLock as Promise<unknown>), hasKind("misuse"));
   assert.ok(clock.now() - startTime < 1_000);
   await clock.run(holder.rollback());
@@ -390,12 +390,12 @@ test("[TXN-121] an insert in a statement fails with key-exists if the key was cr
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
   let runs = 0;
-  const failingCalls = txn.statement(async () => {
+  const failingStatement = txn.statement(async () => {
     assert.equal(await txn.has("a"), runs > 0);
     if (++runs === 1) await seed(fixture, client, { a: "1" });
     txn.insert("a", "2");
   }, CURRENT);
-  await assert.rejects(clock.run(failingCalls), KeyExistsError);
+  await assert.rejects(clock.run(failingStatement), KeyExistsError);
   assert.equal(runs, 2);
   await clock.run(txn.statement(() => txn.insert("b", "2"), CURRENT));
   await clock.run(txn.commit());

@@ -10,7 +10,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 
 const LIMIT = 300;
 
-/** Feeds a message to `LargeBatch` in chunks whose sizes come from `nextChunkSize`. */
+/** Feeds a message to `OversizedBatchFilter` in chunks whose sizes come from `nextChunkSize`. */
 function read(message: Uint8Array, nextChunkSize: () => number): FilteredBatch {
   let result: FilteredBatch | undefined;
   const batch = new OversizedBatchFilter(message.length, LIMIT, (reduced) => {
@@ -26,7 +26,7 @@ function read(message: Uint8Array, nextChunkSize: () => number): FilteredBatch {
   return result ?? assert.fail("it did not end");
 }
 
-test("LargeBatch drops only the responses above the limit, at any chunk size", () => {
+test("OversizedBatchFilter drops only the responses above the limit, at any chunk size", () => {
   for (let seed = 1; seed <= 200; seed++) {
     const random = new SeededRandom(seed);
     const randomBelow = (limit: number): number => Math.floor(random.next() * limit);
@@ -62,7 +62,7 @@ test("LargeBatch drops only the responses above the limit, at any chunk size", (
   }
 });
 
-test("LargeBatch rejects a malformed message", () => {
+test("OversizedBatchFilter rejects a malformed message", () => {
   const malformedMessages: readonly (readonly number[])[] = [
     // A field longer than the message, an unterminated varint and an invalid wire type.
     [0x0a, 0x7f, 1],
@@ -76,7 +76,7 @@ test("LargeBatch rejects a malformed message", () => {
   }
 });
 
-test("LargeBatch preserves fixed-size fields", () => {
+test("OversizedBatchFilter preserves fixed-size fields", () => {
   const bytes = Uint8Array.from([0x79, 1, 2, 3, 4, 5, 6, 7, 8, 0x7d, 1, 2, 3, 4, 0x18, 5]);
   assert.deepEqual(read(bytes, () => 3).message, bytes);
 });
