@@ -28,7 +28,8 @@
 //   committed transaction, and a retry could apply it twice. Lock resolution (`locks/lock_resolver.ts`)
 //   decides it: when another transaction encounters a lock, or through `TxnContext.forceOutcome()`, which
 //   runs for `UndeterminedError.resolve()` and in the background after a delay.
-// - In 2PC the primary is committed before any other batch. A rollback also starts with the primary.
+// - In 2PC the primary is committed before any other batch. A rollback also starts with the primary,
+//   unless TiKV rejected its prewrite.
 // - All keys have the same commitTs. Only the primary's Commit may be retried with a later one, after a reader
 //   has pushed its min_commit_ts.
 // - commitTs exceeds startTs, forUpdateTs, and the timestamp of every read of the transaction.
@@ -48,7 +49,7 @@ import { toWriteError } from "../locks/write_error.ts";
 import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/pessimistic_rollback.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
-import type { CommitPath, CommitState } from "./run.ts";
+import type { CommitMutation, CommitPath, CommitState } from "./run.ts";
 
 export interface CommitOutcome {
   readonly commitTs: Timestamp;
@@ -110,13 +111,20 @@ async function finishCommit(state: CommitState, operation: Operation): Promise<C
  */
 function rollBackInBackground(state: CommitState): void {
   const { txn, held, mutations, primary } = state.options;
+  const isLocked = ({ key, check }: CommitMutation): boolean => check === "lock" || held?.has(key) === true;
   if (state.triesOnePc || !state.hasSent) {
     // No prewrite lock exists, only pessimistic locks acquired before or during the prewrite.
-    const lockedMutations = mutations.filter(({ key, check }) => check === "lock" || held?.has(key) === true);
-    void pessimisticRollbackInBackground(txn, { keys: lockedMutations.map(({ key }) => key) });
+    void pessimisticRollbackInBackground(txn, { keys: mutations.filter(isLocked).map(({ key }) => key) });
     return;
   }
-  const keys = mutations.map(({ key }) => key);
+  // Skip the keys that were never locked. BatchRollback would write a rollback record, and hold the key's
+  // scheduler latch for a Raft round trip, which on a hot key delays the transactions that can commit.
+  const rejected = new Set(
+    state.batches.flatMap((batch) => batch.isRejected === true ? batch.mutations : []),
+  );
+  const keys = mutations.filter((mutation) => !rejected.has(mutation) || isLocked(mutation))
+    .map(({ key }) => key);
+  if (keys.length === 0) return;
   startInBackground(txn, { kind: "clean-up", budgetMs: CLEANUP_TIMEOUT_MS }, async (operation) => {
     const sender = idempotentSender(txn.session.routing.sender);
     const send: SendKeys = async ({ region, items }, child) => {
@@ -130,8 +138,10 @@ function rollBackInBackground(state: CommitState): void {
       return undefined;
     };
     // Roll back the primary first: if it could still commit after a secondary is rolled back, the transaction
-    // would not be atomic.
-    const secondaries = await sendPrimary(txn, { keys, primary }, { operation, send });
+    // would not be atomic. A rejected primary cannot commit.
+    const secondaries = keys.some((key) => equalBytes(key, primary))
+      ? await sendPrimary(txn, { keys, primary }, { operation, send })
+      : keys;
     await sendKeys(txn, secondaries, { operation, send });
   });
 }

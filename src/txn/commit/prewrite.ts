@@ -5,7 +5,7 @@
 import { Assertion, Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation, UndeterminedReason } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { TikvError, TxnAbortedError } from "../../errors.ts";
+import { TikvError, TxnAbortedError, WriteConflictError } from "../../errors.ts";
 import { LazyBatcher, sendToKey } from "../../plan/dispatch.ts";
 import { batchByBytes, runShards, shardItems, type ShardSource } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
@@ -23,7 +23,7 @@ import type { LockWaitHandle } from "../locks/lock.ts";
 import { lockConflictError, lockWaitError } from "../locks/write_error.ts";
 import { lockSizer } from "./limits.ts";
 import { classifyKeyErrors } from "./prewrite_errors.ts";
-import { type CommitMutation, type CommitState, sizeOfMutation } from "./run.ts";
+import { type BatchStatus, type CommitMutation, type CommitState, sizeOfMutation } from "./run.ts";
 
 /**
  * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
@@ -39,12 +39,14 @@ export async function prewriteAll(state: CommitState, operation: Operation): Pro
     const batches = isLarge
       ? new LazyBatches(state)
       : await buildBatches(state, { mutations, parent: undefined }, child);
+    if (!(batches instanceof LazyBatches)) state.batches = batches;
     await runShards(batches, (batch, shard) => prewriteBatch(state, batch, shard), {
       operation: child,
       concurrency: session.routing.concurrency,
     });
   } catch (error) {
     if (state.undeterminedError !== undefined) throw state.undeterminedError;
+    if (state.conflict !== undefined) throw state.conflict;
     // A key that failed its assertion has no lock, so the transaction cannot have committed.
     const { assertionError } = state;
     if (assertionError !== undefined) throw isUndeterminedError(error, child) ? assertionError : error;
@@ -177,7 +179,8 @@ async function prewriteBatch(
   try {
     for (;;) {
       operation.deadline.throwIfExpired("prewrite");
-      const response = await sendPrewrite(state, batch, operation);
+      batch.isRejected = false;
+      const response = await (batch.response = sendPrewrite(state, batch, operation));
       if (response === STALE) {
         const batches = await buildBatches(state, { mutations: batch.mutations, parent: batch }, operation);
         // Each new batch inherits the undetermined state, and clears it when it gets a response.
@@ -193,6 +196,8 @@ async function prewriteBatch(
         response.errors,
       );
       const { pastUncertainty } = operation;
+      batch.isRejected = pastUncertainty === undefined && !batch.isRetry &&
+        (failure === undefined || failure.kind === "write-conflict");
       // Receiving a response cleared the undetermined flag. Set it again unless this key error proves that
       // the earlier attempt cannot commit. After an RPC failure the request may still be in flight, so only a
       // permanent error proves that. After StaleCommand or RegionNotFound, any error that shows that the
@@ -233,6 +238,14 @@ async function prewriteBatch(
         await operation.backoffs.wait("txnLock", cause, { regionId: batch.region.id, maxMs: waitMs });
       }
     }
+  } catch (error) {
+    if (batch.isRejected === true && error instanceof WriteConflictError) {
+      state.conflict ??= error;
+      // Throwing cancels the other batches, which would then need a rollback even if TiKV rejects them too.
+      const responses = Promise.allSettled(state.batches.map(({ response }) => response));
+      await operation.deadline.within(RESPONSE_GRACE_MS).race(responses, "prewrite").catch(() => {});
+    }
+    throw error;
   } finally {
     if (lockWait !== undefined) {
       lockWait.done();
@@ -336,6 +349,9 @@ function hasPrimary(state: CommitState, { mutations }: PrewriteBatch): boolean {
   return mutations.some(({ key }) => equalBytes(key, state.options.primary));
 }
 
+/** The longest time that a write conflict is delayed for the responses of the other batches. */
+const RESPONSE_GRACE_MS = 3_000;
+
 /** Above this number of keys, batches are built lazily. */
 const LAZY_BATCHING_KEYS = 1_024;
 
@@ -353,9 +369,8 @@ export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
   return Math.min(MAX_TTL_MS, Math.max(DEFAULT_TTL_MS, ttlMs)) + elapsedMs;
 }
 
-export interface PrewriteBatch {
+export interface PrewriteBatch extends BatchStatus {
   readonly region: Region;
-  readonly mutations: readonly CommitMutation[];
   /** The number of the transaction's keys in the region, or `MAX_TXN_SIZE`. */
   readonly txnSize: bigint;
   /** A request with these keys has been sent. */

@@ -116,6 +116,10 @@ export class CommitState {
   isOnePcPending = false;
   /** The number of regions written, if known. */
   regions = 0;
+  /** The initial prewrite batches; empty for a large commit, whose batches are built lazily. */
+  batches: readonly BatchStatus[] = [];
+  /** The first write conflict of a rejected batch. The transaction cannot commit, whatever else fails. */
+  conflict: TikvError | undefined;
   /** The number of prewrite batches that are waiting for locks. */
   blockedBatches = 0;
   /**
@@ -200,6 +204,15 @@ export class CommitState {
       resolve: (options) => txn.resolveOutcome(primary, options),
     });
   }
+}
+
+/** The progress of one prewrite batch. */
+export interface BatchStatus {
+  readonly mutations: readonly CommitMutation[];
+  /** The response to the latest request. */
+  response?: Promise<unknown>;
+  /** Every request has failed with a lock or a conflict, in which case TiKV writes none of the keys. */
+  isRejected?: boolean;
 }
 
 export interface CommitMutation {

@@ -141,7 +141,7 @@ test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] heartbeats and rollbacks carry the
   await fixture.settle();
   const conflictContexts = [...fixture.contexts("Prewrite"), ...fixture.contexts("BatchRollback")]
     .filter(({ requestSource }) => requestSource !== "");
-  assert.equal(conflictContexts.length, 4);
+  assert.equal(conflictContexts.length, 3);
   for (const { priority, requestSource } of conflictContexts) {
     assert.deepEqual([priority, requestSource], [1, "leader_nightly"]);
   }

@@ -232,8 +232,8 @@ test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ah
 
 test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, then the secondaries", async () => {
   await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
-  const txn = await fixture.beginWithWrites(["b", "a", "x"], { commit: "2pc" });
-  await fixture.base.put("x");
+  const txn = await fixture.beginWithWrites(["b", "a", "x", "y"], { commit: "2pc" });
+  await fixture.base.put("y");
   fixture.clearSent();
   fixture.fault({ method: "KvBatchRollback" }, fault.delay(100));
   await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
@@ -247,7 +247,7 @@ test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, t
 });
 
 test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback fails", async () => {
-  await using fixture = await CommitFixture.start();
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
   const txn = await fixture.beginWithWrites(["a", "b", "x"], { commit: "2pc" });
   await fixture.base.put("b");
   fixture.clearSent();
@@ -255,7 +255,48 @@ test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback
   await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
   await fixture.settle(30_000);
   const rollbackBatches = new Set(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys).join("")));
-  assert.deepEqual(rollbackBatches, new Set(["ab"]));
+  assert.deepEqual(rollbackBatches, new Set(["a"]));
+});
+
+for (const commit of ["2pc", "async"] as const) {
+  for (const [conflicts, rolledBack] of [["a", ["x"]], ["x", ["a"]], ["ax", []]] as const) {
+    test(`${commit}: after conflicts on "${conflicts}", only the prewritten keys are rolled back`, async () => {
+      await using fixture = await CommitFixture.start();
+      const txn = await fixture.beginWithWrites(["a", "x"], { commit });
+      for (const key of conflicts) await fixture.base.put(key);
+      fixture.clearSent();
+      fixture.fault({ method: "KvPrewrite", key: "x" }, fault.delay(500));
+      await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+      await fixture.settle(1_000);
+      assert.deepEqual(fixture.bodies("BatchRollback").flatMap(({ keys }) => textOf(keys)), rolledBack);
+      assert.deepEqual(await fixture.locked(), []);
+    });
+  }
+}
+
+test("a rejected batch is rolled back if an earlier request may still be in flight", async () => {
+  await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 100 } });
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onLock: "conflict" });
+  const holder = await fixture.begin({ mode: "pessimistic" });
+  await fixture.run(holder.lock(["x"]));
+  fixture.fault({ method: "KvPrewrite", key: "x", times: 1 }, fault.delay(5_000));
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  await fixture.run(holder.rollback());
+  await fixture.settle(6_000);
+  assert.deepEqual(fixture.bodies("BatchRollback").flatMap(({ keys }) => textOf(keys)), ["a", "x"]);
+  assert.deepEqual(await fixture.locked(), []);
+});
+
+test("the pessimistic locks of a rejected batch are rolled back", async () => {
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ mode: "pessimistic" });
+  await fixture.run(txn.lock(["a", "x"]));
+  txn.insert("y", "1", { lazy: true });
+  await fixture.base.put("y");
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  await fixture.settle(1_000);
+  assert.deepEqual(fixture.bodies("BatchRollback").flatMap(({ keys }) => textOf(keys)), ["a", "x"]);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-081] a commit that fails before any prewrite only releases its pessimistic locks", async () => {

@@ -238,8 +238,8 @@ test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and 
 });
 
 test("[TXN-038] BatchRollback carries neither disk_full_opt nor txn_source", async () => {
-  await using fixture = await CommitFixture.start();
-  const txn = await fixture.beginWithWrites(["a", "x"], {
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await fixture.beginWithWrites(["a", "b", "x"], {
     commit: "2pc",
     onFullDisk: "write-full",
     txnSource: 9n,

@@ -272,10 +272,22 @@ test("[TXN-096] [T-04] batches canceled by a write conflict in another batch do 
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
   await fixture.base.put("x");
   fixture.clearSent();
-  fixture.fault(matchRegionPrewrites(fixture, "a"), fault.delay(3_000));
+  fixture.fault(matchRegionPrewrites(fixture, "a"), fault.delay(5_000));
+  const startedAt = fixture.clock.now();
   await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  assert.equal(fixture.clock.now() - startedAt, 3_000);
   await fixture.settle(10_000);
-  assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
+  assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback"]);
+  assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
+});
+
+test("[TXN-096] a write conflict makes async commit a definite failure even if another batch then times out", async () => {
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
+  await fixture.base.put("x");
+  fixture.fault(matchRegionPrewrites(fixture, "a"), fault.dropResponse());
+  await assert.rejects(fixture.run(txn.commit({ timeoutMs: 1_000 })), { kind: "write-conflict" });
+  await fixture.settle(1_000);
   assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
 });
 
