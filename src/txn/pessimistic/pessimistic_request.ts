@@ -241,6 +241,7 @@ async function lockUntilDone(
     const options = { context, isRetry: batch.isRetry, lateHandler };
     const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
     const attempts = operation.attempts;
+    const sentAt = operation.environment.clock.now();
     let response: PessimisticLockResponse | typeof STALE;
     try {
       response = await sender.send(batch.region, request, operation);
@@ -261,7 +262,7 @@ async function lockUntilDone(
       if ("lockVersion" in blocker) blockers.startTs.add(blocker.lockVersion);
       return void call.onBlocked(blocker.key);
     }
-    await handleKeyErrors(call, { batch, blockers, errors: response.errors }, operation);
+    await handleKeyErrors(call, { batch, blockers, errors: response.errors, sentAt }, operation);
   }
 }
 
@@ -327,10 +328,11 @@ function resultCountError(requested: number, returned: number): TikvError<"proto
  */
 async function handleKeyErrors(
   call: LockCall,
-  { batch, blockers, errors }: {
+  { batch, blockers, errors, sentAt }: {
     readonly batch: LockBatch;
     readonly blockers: Blockers;
     readonly errors: readonly KeyError[];
+    readonly sentAt: number;
   },
   operation: Operation,
 ): Promise<void> {
@@ -364,7 +366,8 @@ async function handleKeyErrors(
   }
   if (waitUntil === undefined) throw lockWaitError(txn, blocker, "lock waiting is disabled");
   if (clock.now() >= waitUntil) throw lockWaitError(txn, blocker, "lock wait timed out");
-  if (remainingTtlMs === undefined) {
+  // Back off only if TiKV did not wait. Otherwise rejoin its queue immediately, to keep the position.
+  if (remainingTtlMs === undefined && clock.now() - sentAt < ACTIVE_LOCK_BACKOFF_MS) {
     await operation.backoffs.wait("txnLockFast", lockWaitError(txn, blocker, "the holder is still active"), {
       regionId: batch.region.id,
       maxMs: ACTIVE_LOCK_BACKOFF_MS,
