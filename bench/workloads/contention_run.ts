@@ -15,6 +15,8 @@ export interface Load {
   readonly clients: number;
   readonly regions: 1 | 2;
   readonly seed: number;
+  /** The duration of a store request in virtual time. @default 2 */
+  readonly requestMs?: number;
 }
 
 /** The measurements of a run. */
@@ -65,7 +67,7 @@ export async function totalOf(client: Client, prefix: string): Promise<number> {
   return entries.reduce((sum, { value }) => sum + Number(value), 0);
 }
 
-/** Runs on a playground in virtual time, where each store request takes 2 ms. The result is deterministic. */
+/** Runs on a playground in virtual time. The result is deterministic. */
 export async function runVirtual(next: (pick: Pick) => Call, size: Load): Promise<Result> {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(size.seed) };
@@ -74,7 +76,7 @@ export async function runVirtual(next: (pick: Pick) => Call, size: Load): Promis
   const run = async (): Promise<Result> => {
     await using client = await connect(cluster);
     await prepare(client, "", size.calls);
-    cluster.faults.add({ method: STORE_METHODS }, fault.delay(2));
+    cluster.faults.add({ method: STORE_METHODS }, fault.delay(size.requestMs ?? 2));
     const target = {
       connect: (options: ConnectOptions) => connect(cluster, options),
       now: () => clock.now(),

@@ -57,14 +57,7 @@ export async function revalidate(
   try {
     return await inTransaction(call, async (core) => {
       const { txn, validationSource } = core;
-      const validation = {
-        ...reads,
-        txn,
-        sourceAt: validationSource,
-        sizeBytes: 0,
-        sentinelRanges: [],
-        holdsSentinels: false,
-      };
+      const validation = { ...reads, txn, sourceAt: validationSource, sizeBytes: 0, sentinelRanges: [] };
       await core.run("live", undefined, (operation) => validate(validation, txn.startTs, operation));
       return txn.startTs;
     });

@@ -45,6 +45,8 @@ export class ContentionManager implements AttemptHooks {
   readonly #maxKeys: number;
   #attempt = 1;
   #hasEnded = false;
+  /** Whether an earlier attempt had a permit. A call waits for the whole queue only once. */
+  #hasQueued = false;
   /** The read/write set of the last attempt that conflicted. */
   #readWriteSet: ReadWriteSet | undefined;
   #conflictKeys: readonly Uint8Array[] = [];
@@ -89,9 +91,23 @@ export class ContentionManager implements AttemptHooks {
     const keys = new KeyMap(this.#readWriteSet?.keys);
     for (const key of [...this.#conflictKeys, ...conflictKeys]) keys.add(key, "update");
     if (keys.size === 0) return;
-    const latchRequests = Array.from(keys, ([key, access]) => ({ key, isWrite: isWrite(access) }));
-    const isActive = (): boolean => this.#attempt === number && !this.#hasEnded;
-    const latch = await this.#queue.acquire(latchRequests, { deadline, isActive, leaseMs: this.#leaseMs });
+    const claims = new KeyMap(keys);
+    // Locks are acquired in key order, so overlapping scans wait longest at the lowest keys. If scans of higher
+    // keys could overtake them, all of this client's callers would end up queued there. Claiming one key for
+    // the whole group of overlapping scans makes them FIFO.
+    const scannedKeys = [...keys].flatMap(([key, access]) => access === "range-read" ? [key] : []);
+    const groupKey = this.#queue.remote.mergeGroups(scannedKeys);
+    if (groupKey !== undefined) claims.set(groupKey, "update");
+    const latch = await this.#queue.acquire(
+      Array.from(claims, ([key, access]) => ({ key, isWrite: isWrite(access) })),
+      {
+        deadline,
+        isActive: () => this.#attempt === number && !this.#hasEnded,
+        leaseMs: this.#leaseMs,
+        hasPriority: this.#hasQueued,
+      },
+    );
+    this.#hasQueued = true;
     const locks = new KeySet([
       ...conflictKeys,
       ...this.#isUnpredictable ? [] : this.#keysToLock(keys, conflictKeys.length > 0),
@@ -115,20 +131,18 @@ export class ContentionManager implements AttemptHooks {
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const reservation = this.#reservation;
     if (reservation === undefined) return;
-    const { keys, latch, locks } = reservation;
+    const { latch, locks } = reservation;
     reservation.core = core;
     if (locks.length > 0) {
       await this.#awaitPredecessors(operation);
+      latch.renew(this.#leaseMs + LOCK_WAIT_LEASE_MS);
       await core.lockAhead(locks, operation);
+      latch.renew(this.#leaseMs);
       const { clock } = operation.environment;
       reservation.lockedAt = clock.now();
       if (!core.settings.isPessimistic) {
         const expire = (): void => core.state.name === "active" ? core.locks.cancelFair() : undefined;
         reservation.lease = clock.timer(this.#leaseMs, expire, { background: true });
-      }
-      for (const key of locks) {
-        if (!core.locks.isContended) this.#queue.recordUncontendedLock(key);
-        else if (canMarkContended(keys.get(key) ?? "read")) this.#queue.markRemotelyContended(key);
       }
     }
     const { pointReads = [] } = this.#readWriteSet ?? {};
@@ -163,22 +177,15 @@ export class ContentionManager implements AttemptHooks {
   async beforeCommit(data: TransactionData, operation: Operation): Promise<boolean> {
     const { txn: { startTs, session }, settings, locks, buffer } = data;
     const reservation = this.#reservation;
+    const { remote } = this.#queue;
+    remote.addLocalTxn(startTs);
     if (reservation !== undefined) await this.#awaitPredecessors(operation);
     if (this.#attempt >= this.#maxAttempts) return false;
-    // Returning true makes the commit fail on another transaction's lock instead of waiting. Waiting while
-    // holding pre-locks could acquire locks out of key order, and TiKV can take a second to detect the
-    // resulting deadlock.
     if (this.hasPreLocks) {
-      if (settings.isPessimistic || this.#locksAllKeys) return true;
-      // A blind put to a key that was not reserved rarely conflicts, because the key is usually derived from
-      // a locked value (such as a counter). Prewrite it with DO_CONSTRAINT_CHECK instead of locking it, which
-      // saves an RPC while the hot keys are locked. This is safe: TiKV rejects any write after startTs,
-      // whereas a pessimistic lock would reject only writes after the later readTs.
-      for (const [key, access] of readWriteSetOf(data).keys) {
-        if (access.endsWith("write") && !reservation?.keys.has(key) && buffer.get(key)?.kind === "value") {
-          buffer.updateFlags(key, ["need-constraint-check"]);
-        }
-      }
+      this.#prepareLockedCommit(data);
+      // Returning true makes the commit fail on another transaction's lock instead of waiting. Waiting while
+      // holding pre-locks could acquire locks out of key order, and TiKV can take a second to detect the
+      // resulting deadlock.
       return true;
     }
     // This attempt holds a permit, so a prewrite that backs off on a lock would stall every local waiter.
@@ -197,10 +204,10 @@ export class ContentionManager implements AttemptHooks {
     // snapshot isolation, every key here except sentinel keys is in the write buffer.
     const mustQueue = ([key, access]: [Uint8Array, Access]): boolean =>
       this.#queue.isQueued({ key, isWrite: isWrite(access) }) ||
-      (!settings.isSerializable && buffer.flags(key) === undefined && this.#queue.isRemotelyContended(key));
+      (!settings.isSerializable && buffer.flags(key) === undefined && remote.has(key));
     const [key] = (canFailFast ? keys.find(mustQueue) : undefined) ?? [];
     if (key === undefined) {
-      return !data.locksWrites && keys.some(([key]) => this.#queue.isRemotelyContended(key));
+      return !data.locksWrites && keys.some(([key]) => remote.has(key));
     }
     const redactedKey = redactKey(key, session.settings.revealKeys);
     throw this.#localConflictError = new WriteConflictError(
@@ -227,11 +234,52 @@ export class ContentionManager implements AttemptHooks {
     this.#isUnpredictable = 2 * unpredictedKeys.length > keys.length;
     if (this.#isUnpredictable) return;
     if (this.hasPreLocks) this.#locksAllKeys = true;
-    if (!isRemoteConflict(reason, reservation?.latch)) return;
-    for (const key of this.#conflictKeys) this.#queue.markRemotelyContended(key);
+    if (!this.#isRemoteConflict(reason, readWriteSet)) return;
+    // Never pre-lock a key that may be derived, unless it was overwritten while its source was locked: every
+    // holder of the source key would need it, and fail until this attempt had acquired that key too. The
+    // commitTs of a rollback record equals its startTs.
+    const wasOverwritten = this.hasPreLocks && reason.kind === "write-conflict" &&
+      reason.conflictCommitTs > reason.conflictTs;
+    for (const key of this.#conflictKeys) {
+      if (wasOverwritten || readWriteSet.keys.get(key) !== "derived-write") this.#queue.remote.add(key);
+    }
     for (const [key, access] of keys) {
-      if (access === "update" || (this.#locksAllKeys && canMarkContended(access))) {
-        this.#queue.markRemotelyContended(key);
+      if (access === "update" || (this.#locksAllKeys && access !== "read" && access !== "derived-write")) {
+        this.#queue.remote.add(key);
+      }
+    }
+  }
+
+  /** Whether a conflict indicates contention with other clients. */
+  #isRemoteConflict(reason: AnyTikvError, { keys }: ReadWriteSet): boolean {
+    if (reason.kind !== "write-conflict" || isSentinelConflict(reason)) return true;
+    const { conflictTs, conflictCommitTs } = reason;
+    const latch = this.#reservation?.latch;
+    // A permit excludes this client's other calls. Without one, check whose transaction it was.
+    if (latch !== undefined && (latch.isHot || (conflictTs > 0n && conflictCommitTs === 0n))) return true;
+    return conflictTs > 0n && [...keys.values()].includes("update") &&
+      !this.#queue.remote.isLocalTxn(conflictTs);
+  }
+
+  /** Records which pre-locks were needed, and chooses how the commit checks the other keys. */
+  #prepareLockedCommit(data: TransactionData): void {
+    const { settings, locks, buffer } = data;
+    const { remote } = this.#queue;
+    const { keys } = readWriteSetOf(data);
+    for (const key of this.#reservation?.locks ?? []) {
+      const access = keys.get(key);
+      if (access === undefined) remote.delete(key);
+      else if (!locks.isContended) remote.recordUncontendedLock(key);
+      // Rows read by a scan count, because overlapping ranges have different sentinel keys.
+      else if (access !== "read") remote.add(key);
+    }
+    if (settings.isPessimistic || this.#locksAllKeys) return;
+    // A blind put to a key that was not pre-locked rarely conflicts. Prewrite it with DO_CONSTRAINT_CHECK
+    // instead of locking it, which saves an RPC while the hot keys are locked. This is safe: TiKV rejects any
+    // write after startTs, whereas a pessimistic lock would reject only writes after the later readTs.
+    for (const [key, access] of keys) {
+      if (access.endsWith("write") && !locks.heldLock(key) && buffer.get(key)?.kind === "value") {
+        buffer.updateFlags(key, ["need-constraint-check"]);
       }
     }
   }
@@ -247,49 +295,27 @@ export class ContentionManager implements AttemptHooks {
 
   /** Returns the reserved keys to pre-lock. */
   #keysToLock(keys: KeyMap<Access>, isForced: boolean): Uint8Array[] {
-    const contendedKeys = [...keys].filter(([key]) => this.#queue.isRemotelyContended(key));
+    const contendedKeys = [...keys].filter(([key]) => this.#queue.remote.has(key));
     if (contendedKeys.length === 0 && !isForced) return [];
     // Pre-locks count toward `maxKeys` even if the attempt does not use them, so near that limit lock only
     // the read-modify-write keys.
     if (2 * keys.size > this.#maxKeys) {
       return [...keys].filter(([, access]) => access === "update").map(([key]) => key);
     }
-    // Locking a read-only key serializes all its readers. Lock every key only if earlier pre-locks did not
+    // Locking a read-only key serializes all its readers. Lock such keys only if earlier pre-locks did not
     // prevent a conflict, or if several read or scanned keys are contended.
-    if (this.#locksAllKeys || contendedKeys.filter(([, access]) => !isDirectWrite(access)).length > 1) {
-      return [...keys.keys()];
-    }
-    // Lock blind writes only if the transaction has no read-modify-write. If it has one, the keys of its
-    // blind writes may be derived from the value read, and change on retry.
-    const locksBlindWrites = contendedKeys.length > 0 &&
-      ![...this.#readWriteSet?.keys.values() ?? []].includes("update");
-    return [
-      ...[...keys].filter(([, access]) => access === "update" || (access === "write" && locksBlindWrites)),
-      ...contendedKeys.filter(([, access]) => !access.startsWith("range")),
-    ].map(([key]) => key);
+    const locksReads = this.#locksAllKeys ||
+      contendedKeys.filter(([, access]) => access === "read" || access.startsWith("range")).length > 1;
+    return [...keys].filter(([key, access]) => {
+      if (access === "derived-write") return this.#queue.remote.has(key);
+      if (access === "update" || locksReads) return true;
+      return access === "write" ? contendedKeys.length > 0 : access === "read" && this.#queue.remote.has(key);
+    }).map(([key]) => key);
   }
 }
 
 /**
- * Whether a conflict indicates sustained contention with other clients. An isolated write conflict with a
- * committed version, on keys without local waiters, does not.
+ * Added to a permit's lease while the attempt waits for its pre-locks. If the permit expired, the client's next
+ * calls would prewrite the contended keys, only to fail.
  */
-function isRemoteConflict(reason: AnyTikvError, latch: Permit | undefined): boolean {
-  if (reason.kind !== "write-conflict" || isSentinelConflict(reason)) return true;
-  const encounteredLock = reason.conflictTs > 0n && reason.conflictCommitTs === 0n;
-  return latch !== undefined && (latch.isHot || encounteredLock);
-}
-
-/**
- * Whether this access type can mark a key as remotely contended. Rows read by a scan (`range-read`) can,
- * because transactions that scan different but overlapping ranges lock different sentinel keys and so
- * conflict only on rows.
- */
-function canMarkContended(access: Access): boolean {
-  return access !== "read";
-}
-
-/** Whether the access is a write outside of a scanned range. */
-function isDirectWrite(access: Access): boolean {
-  return access === "update" || access === "write";
-}
+const LOCK_WAIT_LEASE_MS = 4_000;

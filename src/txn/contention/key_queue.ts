@@ -2,9 +2,10 @@
 // An in-process reader-writer lock table that schedules the retries of conflicting transactions. It is only
 // an optimization: TiKV still detects every conflict.
 
-import type { Clock } from "../../async/time/clock.ts";
+import type { Clock, Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
+import { RemoteContention } from "./remote_contention.ts";
 
 /** A key that an attempt expects to access. */
 export interface KeyClaim {
@@ -24,6 +25,8 @@ export interface Permit {
    * background.
    */
   handOver(startTs: bigint, commitTs: bigint): void;
+  /** Restarts the lease. No effect once the permit has expired. */
+  renew(leaseMs: number): void;
   /** Releases the keys, once the attempt has no locks left in TiKV. Idempotent. */
   release(): void;
 }
@@ -44,6 +47,8 @@ export interface AcquireOptions {
   readonly isActive: () => boolean;
   /** The permit expires this long after it is granted. */
   readonly leaseMs?: number | undefined;
+  /** Enters at the front of each key's queue. */
+  readonly hasPriority?: boolean | undefined;
 }
 
 /**
@@ -62,26 +67,19 @@ export const QUEUE_WAIT_ACTION = "wait for conflicting transactions of this clie
  * add a long delay.
  */
 export class KeyQueue {
+  readonly remote: RemoteContention;
   readonly #clock: Clock;
   readonly #keys = new KeyMap<KeyState>();
-  /**
-   * Keys contended by other clients. An entry expires at time `expiresAt`, or after the key has been locked
-   * `remainingLocks` more times without contention.
-   */
-  readonly #remotelyContended = new KeyMap<{ readonly remainingLocks: number; readonly expiresAt: number }>();
-  #contendedUntil = 0;
   #sequence = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.remote = new RemoteContention(clock);
   }
 
   /** Whether no key is claimed or marked as contended by other clients. */
   get isIdle(): boolean {
-    if (this.#remotelyContended.size > 0 && this.#clock.now() >= this.#contendedUntil) {
-      this.#remotelyContended.clear();
-    }
-    return this.#keys.size === 0 && this.#remotelyContended.size === 0;
+    return this.#keys.size === 0 && this.remote.isEmpty;
   }
 
   /**
@@ -90,7 +88,7 @@ export class KeyQueue {
    */
   isQueued({ key, isWrite }: KeyClaim): boolean {
     const state = this.#keys.get(key);
-    if (state === undefined || (!state.isHot && !this.isRemotelyContended(key))) return false;
+    if (state === undefined || (!state.isHot && !this.remote.has(key))) return false;
     if (isWrite && state.waiting.size > 0) return true;
     for (const holder of state.holders) {
       if (!isWrite && !holder.isWrite) break;
@@ -99,41 +97,15 @@ export class KeyQueue {
     return false;
   }
 
-  /**
-   * Whether other clients recently contended for a key. A local permit does not exclude them, so the key
-   * needs a pessimistic lock.
-   */
-  isRemotelyContended(key: Uint8Array): boolean {
-    return (this.#remotelyContended.get(key)?.expiresAt ?? 0) > this.#clock.now();
-  }
-
-  /** Records a conflict with another client. */
-  markRemotelyContended(key: Uint8Array): void {
-    if (this.#remotelyContended.size >= MAX_CONTENDED_KEYS) this.#remotelyContended.clear();
-    this.#contendedUntil = this.#clock.now() + CONTENTION_TTL_MS;
-    this.#remotelyContended.set(key, {
-      remainingLocks: CONTENTION_RESET_LOCKS,
-      expiresAt: this.#contendedUntil,
-    });
-  }
-
-  /** Records that a key was locked without contention. */
-  recordUncontendedLock(key: Uint8Array): void {
-    const mark = this.#remotelyContended.get(key);
-    if (mark !== undefined && mark.remainingLocks > 1) {
-      this.#remotelyContended.set(key, { ...mark, remainingLocks: mark.remainingLocks - 1 });
-    } else this.#remotelyContended.delete(key);
-  }
-
   /** Waits for a permit for the claimed keys, which must be distinct. */
   acquire(
     keys: readonly KeyClaim[],
-    { deadline, isActive, leaseMs = LEASE_MS }: AcquireOptions,
+    { deadline, isActive, leaseMs = LEASE_MS, hasPriority = false }: AcquireOptions,
   ): Promise<Permit> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
       const entry: QueuedAttempt = {
-        sequence: this.#sequence++,
+        sequence: hasPriority ? -++this.#sequence : this.#sequence++,
         claims: [],
         deadline,
         isRequeued: false,
@@ -147,7 +119,8 @@ export class KeyQueue {
             released.resolve();
             this.#remove(entry, heldMs);
           };
-          const lease = this.#clock.timer(leaseMs, () => end(), { background: true });
+          const startLease = (ms: number): Timer => this.#clock.timer(ms, () => end(), { background: true });
+          let lease = startLease(leaseMs);
           const release = (): void => end(this.#clock.now() - startedAt);
           resolve({
             isHot: entry.claims.some(({ state }) => state.isHot),
@@ -157,6 +130,10 @@ export class KeyQueue {
                 if (isWrite) state.lastCommit = { startTs, commitTs, done: released.promise };
               }
               this.#remove(entry, this.#clock.now() - startedAt);
+            },
+            renew: (ms) => {
+              lease.cancel();
+              lease = startLease(ms);
             },
             release,
           });
@@ -185,9 +162,15 @@ export class KeyQueue {
       };
       this.#keys.set(key, state);
     }
-    state.window = this.isRemotelyContended(key) ? 0 : MAX_OVERTAKES;
+    state.window = this.remote.has(key) ? 0 : MAX_OVERTAKES;
     const claim = { entry, state, isWrite, ticket: state.tickets++ };
     state.isHot ||= conflictsWithHolder(claim) || conflictingWaiters(claim).size > 0;
+    const [oldest] = state.waiting;
+    if (entry.sequence < 0 && oldest !== undefined) {
+      claim.ticket = oldest.ticket - 1;
+      state.waiting = new Set([claim, ...state.waiting]);
+      if (isWrite) state.writers = new Set([claim, ...state.writers]);
+    }
     state.waiting.add(claim);
     if (isWrite) state.writers.add(claim);
     return claim;
@@ -233,6 +216,7 @@ export class KeyQueue {
 
 /** A waiting or running attempt. */
 interface QueuedAttempt {
+  /** The position in all queues; negative for an attempt with priority. */
   sequence: number;
   claims: QueuedClaim[];
   readonly deadline: Deadline;
@@ -256,9 +240,9 @@ interface KeyState {
   /** The number of waiters that a claim may overtake. */
   window: number;
   /** The waiting claims, in FIFO order. */
-  readonly waiting: Set<QueuedClaim>;
+  waiting: Set<QueuedClaim>;
   /** The exclusive claims in `waiting`. */
-  readonly writers: Set<QueuedClaim>;
+  writers: Set<QueuedClaim>;
   /** One writer, or any number of readers. */
   readonly holders: Set<QueuedClaim>;
   /** Whether two claims on the key have conflicted since its queue was last empty. */
@@ -294,10 +278,3 @@ function canOvertake(claim: QueuedClaim): boolean {
 
 /** Bounds starvation, and the number of waiters that are scanned when a permit is released. */
 const MAX_OVERTAKES = 16;
-/**
- * A key stops counting as contended by other clients after it has been locked this many times without
- * contention, or `CONTENTION_TTL_MS` after the last conflict.
- */
-const CONTENTION_RESET_LOCKS = 3;
-const CONTENTION_TTL_MS = 2_000;
-const MAX_CONTENDED_KEYS = 4_096;

@@ -13,12 +13,14 @@ import type { TransactionData } from "../transaction/data.ts";
  * How a key was accessed. A scanned range is represented by its sentinel key; see `range_queue.ts`.
  *
  * - `update`: read and written, or locked. Also the sentinel key of a range that was scanned and written to.
- * - `write`: a blind write. Such a key is often derived from a value, and differs in the next attempt.
+ * - `write`: a blind write.
+ * - `derived-write`: a blind write by a transaction that also has an `update`. Such a key is often derived from
+ *   the updated value, like the number of an order, and differs in the next attempt.
  * - `read`: read by a serializable transaction. Also the sentinel key of a range that was only scanned.
  * - `range-write`: written within a scanned range.
  * - `range-read`: returned by a scan of a range that was also written to.
  */
-export type Access = "update" | "write" | "read" | "range-write" | "range-read";
+export type Access = "update" | "write" | "derived-write" | "read" | "range-write" | "range-read";
 
 export interface ReadWriteSet {
   readonly keys: KeyMap<Access>;
@@ -35,10 +37,18 @@ export function isWrite(access: Access): boolean {
  * Returns the read/write set of an unfinished transaction. Reads are omitted above `MAX_ORDERED_KEYS`, and
  * `keys` is empty if the writes exceed that limit.
  */
-export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet {
-  const pointReads = reads.snapshot.cachedKeys?.(MAX_ORDERED_KEYS) ?? [];
+export function readWriteSetOf(data: TransactionData): ReadWriteSet {
+  const pointReads = data.reads.snapshot.cachedKeys?.(MAX_ORDERED_KEYS) ?? [];
+  const keys = classifyKeys(data, pointReads);
+  if ([...keys.values()].includes("update")) {
+    for (const [key, access] of keys) if (access === "write") keys.set(key, "derived-write");
+  }
+  return { keys, pointReads };
+}
+
+function classifyKeys({ buffer, reads }: TransactionData, pointReads: readonly Uint8Array[]): KeyMap<Access> {
   const keys = new KeyMap<Access>();
-  if (buffer.keyCount > MAX_ORDERED_KEYS) return { keys, pointReads };
+  if (buffer.keyCount > MAX_ORDERED_KEYS) return keys;
   const readKeys = new KeySet(pointReads);
   for (const { key, flags, write } of buffer.entries(ALL_KEYS, { lockOnly: true })) {
     const isLocked = hasFlag(flags, KEY_FLAG.locked);
@@ -58,7 +68,7 @@ export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet
       for (const key of writtenInRange) keys.set(key, "range-write");
       keys.set(sentinelKeyOf(range), "update");
     }
-    return { keys, pointReads };
+    return keys;
   }
   const sentinelKeys = new KeyMap<Access>();
   const spans = [...readSet.ranges, ...readSet.counts.map(({ range }) => ({ range, scan: { range } }))];
@@ -77,5 +87,5 @@ export function readWriteSetOf({ buffer, reads }: TransactionData): ReadWriteSet
     for (const { key } of rows.unpack()) keys.add(copyBytes(key), access);
   }
   for (const [key, access] of sentinelKeys) keys.set(key, access);
-  return { keys, pointReads };
+  return keys;
 }

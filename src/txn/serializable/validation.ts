@@ -27,7 +27,7 @@ import type { TxnContext } from "../context.ts";
 import type { LockWaitLimit } from "../locks/resolve_pass.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { readConflictError } from "./conflict.ts";
-import { checkSentinelLock } from "./range_queue.ts";
+import { checkSentinelLock, type RangeLockRole } from "./range_queue.ts";
 import type { CountRead, KeyRead, RangeRead, Reads } from "./read_set.ts";
 
 /** Opens an uncached snapshot on the leaders that ignores the transaction's own locks. */
@@ -42,8 +42,8 @@ export interface Validation extends Reads {
    * `range_queue.ts`.
    */
   readonly sentinelRanges: readonly KeyRange[];
-  /** Whether this attempt holds the sentinel locks of its ranges. */
-  readonly holdsSentinels: boolean;
+  /** Set for an attempt of `client.transaction()` that pre-locked keys or can be retried. */
+  readonly role?: RangeLockRole | undefined;
 }
 
 /** Throws a `write-conflict` unless all reads have the same result at `ts`. */
@@ -178,18 +178,19 @@ class Validator {
 
   /**
    * Returns how long validation may wait for a lock, or throws a conflict. TiKV's deadlock detector does not
-   * see these waits. Waiting only for older transactions, as prewrites do, prevents cycles among commits, and
-   * the timeout breaks cycles that include a pessimistic lock. An attempt that holds sentinel locks also
-   * waits briefly for younger transactions, which usually abort when they find those locks.
+   * see these waits, so each role waits in only one direction of startTs, and the timeouts break any other
+   * cycle:
+   * - An attempt that can be retried does not wait. The lock's owner will probably invalidate the read, and
+   *   meanwhile this attempt's prewrite locks would block others.
+   * - An attempt with pre-locks waits for younger transactions, which usually abort on those locks.
+   * - Any other transaction waits for older ones, as prewrites do.
    */
   #limitLockWait({ key, lockVersion }: LockInfo): number {
-    const { txn, ranges, counts, holdsSentinels } = this.#validation;
+    const { txn, ranges, counts, role } = this.#validation;
     const now = txn.session.settings.environment.clock.now();
     const limitMs = lockVersion < txn.startTs
-      ? MAX_LOCK_WAIT_MS
-      : holdsSentinels
-      ? MAX_YOUNGER_TXN_WAIT_MS
-      : 0;
+      ? (role === undefined ? MAX_LOCK_WAIT_MS : 0)
+      : (role === "holds" ? MAX_YOUNGER_TXN_WAIT_MS : 0);
     const remainingMs = (this.#blockedAt ??= now) + limitMs - now;
     if (remainingMs > 0) return Math.ceil(remainingMs);
     const hasKey = ({ range }: { readonly range: KeyRange }): boolean => contains(range, key);

@@ -418,7 +418,7 @@ export function createValidator(
     sourceAt,
     sizeBytes: readSet.sizeBytes,
     sentinelRanges: rangeLockRole === "yields" ? rangesWrittenTo(reads, mutations) : [],
-    holdsSentinels: rangeLockRole === "holds",
+    role: rangeLockRole,
   };
   return (ts, operation) =>
     measureStep(

@@ -11,15 +11,15 @@ import { KeyQueue, LEASE_MS, type Permit } from "../../../src/txn/contention/key
 function setUp(): {
   clock: ManualClock;
   queue: KeyQueue;
-  acquire: (letters: string, timeoutMs?: number) => Promise<Permit>;
+  acquire: (letters: string, timeoutMs?: number, hasPriority?: boolean) => Promise<Permit>;
   sleep: (ms: number) => Promise<void>;
 } {
   const clock = new ManualClock();
   const queue = new KeyQueue(clock);
-  const acquire = (letters: string, timeoutMs = Infinity) =>
+  const acquire = (letters: string, timeoutMs = Infinity, hasPriority = false) =>
     queue.acquire(
       Array.from(letters, (letter) => ({ key: utf8Encode(letter.toLowerCase()), isWrite: letter < "a" })),
-      { deadline: Deadline.after(clock, timeoutMs), isActive: () => true },
+      { deadline: Deadline.after(clock, timeoutMs), isActive: () => true, hasPriority },
     );
   const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
   return { clock, queue, acquire, sleep };
@@ -35,7 +35,9 @@ test("conflicting acquire() calls never hold permits concurrently, and every cal
       "",
     );
     await sleep(random.int(100));
-    const permit = await acquire(letters, random.pick([5, Infinity])).catch(() => void timeouts++);
+    const permit = await acquire(letters, random.pick([5, Infinity]), random.int(4) === 0).catch(() =>
+      void timeouts++
+    );
     if (permit === undefined) return;
     for (const other of running) {
       const conflicts = [...letters].filter((key) =>
@@ -73,7 +75,7 @@ test("a multi-key waiter is overtaken a bounded number of times and does not sta
 test("a waiter is not overtaken on a key that is contended by other clients", async () => {
   for (const [isRemotelyContended, expected] of [[false, ["B", "AB"]], [true, ["AB", "B"]]] as const) {
     const { clock, queue, acquire, sleep } = setUp();
-    if (isRemotelyContended) queue.markRemotelyContended(utf8Encode("b"));
+    if (isRemotelyContended) queue.remote.add(utf8Encode("b"));
     const first = await acquire("A");
     const order: string[] = [];
     const waiters = ["AB", "B"].map(async (letters) => {
@@ -84,6 +86,40 @@ test("a waiter is not overtaken on a key that is contended by other clients", as
     await clock.run(Promise.all([...waiters, sleep(10).then(first.release)]));
     assert.deepEqual(order, expected);
   }
+});
+
+test("a waiter with priority enters at the front of the queue", async () => {
+  const { clock, acquire, sleep } = setUp();
+  const first = await acquire("AB");
+  const order: string[] = [];
+  const waiters = ["A", "b", "AB"].map(async (letters) => {
+    const permit = await acquire(letters, Infinity, letters === "AB");
+    order.push(letters);
+    permit.release();
+  });
+  await clock.run(Promise.all([...waiters, sleep(10).then(first.release)]));
+  assert.deepEqual(order, ["AB", "A", "b"]);
+});
+
+test("renew() restarts a permit's lease", async () => {
+  const { clock, acquire } = setUp();
+  const startedAt = clock.now();
+  const permit = await acquire("A");
+  await clock.advance(500);
+  permit.renew(2_000);
+  (await clock.run(acquire("A"))).release();
+  assert.equal(clock.now() - startedAt, 2_500);
+});
+
+test("overlapping sets of contended keys converge on one group, and disjoint sets keep their own", () => {
+  const { remote } = setUp().queue;
+  const merge = (letters: string) => remote.mergeGroups(Array.from(letters, (key) => utf8Encode(key)))?.[0];
+  for (const key of "abcdxy") remote.add(utf8Encode(key));
+  assert.equal(
+    String.fromCharCode(...["cd", "ab", "bc", "cd", "xyz"].map((keys) => merge(keys) ?? 0)),
+    "caaax",
+  );
+  assert.equal(merge("z"), undefined);
 });
 
 test("a permit that is not released expires", async () => {
@@ -100,13 +136,13 @@ test("a permit that is not released expires", async () => {
 test("a key is no longer marked as remotely contended after three uncontended locks or 2 s", async () => {
   const { clock, queue } = setUp();
   const [a, b] = [utf8Encode("a"), utf8Encode("b")];
-  for (const key of [a, b]) queue.markRemotelyContended(key);
-  assert.deepEqual([1, 2, 3].map(() => (queue.recordUncontendedLock(a), queue.isRemotelyContended(a))), [
+  for (const key of [a, b]) queue.remote.add(key);
+  assert.deepEqual([1, 2, 3].map(() => (queue.remote.recordUncontendedLock(a), queue.remote.has(a))), [
     true,
     true,
     false,
   ]);
-  assert.equal(queue.isRemotelyContended(b), true);
+  assert.equal(queue.remote.has(b), true);
   await clock.advance(2_000);
-  assert.deepEqual([queue.isRemotelyContended(b), queue.isIdle], [false, true]);
+  assert.deepEqual([queue.remote.has(b), queue.isIdle], [false, true]);
 });

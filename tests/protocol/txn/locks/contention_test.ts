@@ -67,18 +67,61 @@ for (
   });
 }
 
-test("overlapping scans from eight clients keep p99 latency within three times that of a FIFO queue", async () => {
-  const next = SERIALIZABLE["scan any 8, write 1"];
-  const serialRate = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 80 }));
-  const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 320, clients: 8 });
-  assert.equal(result.failures, 0);
-  assert.ok(rateOf(result) >= 0.9 * serialRate, `${rateOf(result) / serialRate} of serial`);
-  assert.ok(p99Of(result) <= 3_000 * 64 / serialRate, `p99 ${p99Of(result)} ms`);
-});
+for (const [name, maxRatio] of [["scan any 8, write 1", 3], ["read 4, write 1", 2]] as const) {
+  test(`${name}: eight clients keep p99 latency within ${maxRatio} times that of a FIFO queue`, async () => {
+    const next = SERIALIZABLE[name];
+    const serialRate = rateOf(await runVirtual(next, { ...LOAD, callers: 1, calls: 80 }));
+    const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 640, clients: 8, seed: 3 });
+    assert.equal(result.failures, 0);
+    assert.ok(rateOf(result) >= 0.9 * serialRate, `${rateOf(result) / serialRate} of serial`);
+    assert.ok(p99Of(result) <= maxRatio * 1_000 * 64 / serialRate, `p99 ${p99Of(result)} ms`);
+  });
+}
 
-test("appends under snapshot isolation do not starve with one caller per client", async () => {
+test("appends under snapshot isolation are served in arrival order with one caller per client", async () => {
+  const serialRate = rateOf(await runVirtual(snapshotAppend, { ...LOAD, callers: 1, calls: 12 }));
   const result = await runVirtual(snapshotAppend, { ...LOAD, callers: 8, clients: 8, calls: 480, seed: 3 });
   assert.equal(result.failures, 0);
+  assert.ok(p99Of(result) <= 3_000 * 8 / serialRate, `p99 ${p99Of(result)} ms`);
+});
+
+test("the TPC-C-style mix from eight clients needs at most two attempts per call on a slow cluster", async () => {
+  const next = (pick: Pick) => VARIANTS.default(PLANS.tpcc(pick));
+  const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 192, clients: 8, requestMs: 80 });
+  assert.equal(result.failures, 0);
+  assert.ok(result.attempts <= 2 * result.commits, `${result.attempts} attempts`);
+});
+
+test("a retry does not pre-lock a key that is derived from a contended one", async () => {
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
+  const other = await fixture.open();
+  const lockedKeys: string[][] = [];
+  await fixture.run(fixture.client.transaction(async (txn) => {
+    await fixture.sleep(100);
+    lockedKeys.push(await fixture.lockedKeys());
+    txn.put(`z/${await txn.sub("", CODECS).increment("hot")}`, "order");
+    if (lockedKeys.length > 1) return;
+    const holder = await other.begin({ mode: "pessimistic" });
+    await holder.lock(["z/1"]);
+    void fixture.sleep(50).then(() => holder.rollback());
+  }));
+  assert.deepEqual(lockedKeys, [[], ["hot"]]);
+});
+
+test("a blind write to a hot key is pre-locked once it has been overwritten, even beside an update", async () => {
+  const next = (pick: Pick): Call => {
+    const { body } = VARIANTS.default(PLANS.transfer(pick));
+    return { body: (txn) => (txn.put("last", 1n), body(txn)), adds: NaN };
+  };
+  const result = await runVirtual(next, { ...LOAD, clients: 4 });
+  assert.equal(result.failures, 0);
+  assert.ok(result.attempts <= 2.5 * LOAD.calls, `${result.attempts} attempts`);
+});
+
+test("a lock request that timed out in TiKV's wait queue is resent without backoff", async () => {
+  const next = transfer("batchGetForUpdate");
+  const { failures, trace } = await runVirtual(next, { ...LOAD, callers: 96, requestMs: 20 });
+  assert.deepEqual([failures, trace["retry:txnLockFast"]], [0, undefined]);
 });
 
 function increment(client: Client, options?: TransactionOptions): Promise<bigint> {
