@@ -246,7 +246,7 @@ export class FlushBatches implements ShardSource<FlushBatch> {
 
   constructor(
     mutations: Iterable<CommitMutation, void>,
-    { regions, cut }: Pick<ShardItemsOptions<CommitMutation>, "regions" | "cut">,
+    { regions, cut }: Omit<ShardItemsOptions<CommitMutation>, "operation" | "keyOf">,
   ) {
     this.#regions = regions;
     this.#mutations = mutations[Symbol.iterator]();
