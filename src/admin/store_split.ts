@@ -70,7 +70,12 @@ async function sendSplits(
   operation: Operation,
 ): Promise<void> {
   const shard = (items: readonly Uint8Array[], batchOperation: Operation) =>
-    shardItems(items, { regions, operation: batchOperation, keyOf: (key) => key, cut: (group) => [group] });
+    shardItems(items, {
+      regions,
+      operation: batchOperation,
+      keyOf: (key) => key,
+      toBatches: (group) => [group],
+    });
   await runShards(await shard(keys, operation), async ({ region, items }, batchOperation) => {
     const splitKeys = items.filter((key) => compareBytes(key, region.start) > 0);
     if (splitKeys.length === 0) return undefined;

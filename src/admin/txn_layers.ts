@@ -89,7 +89,7 @@ export function createTxnLayers(
       onUse,
       oracle: clock,
       background,
-      targets,
+      stores: targets,
       keyQueue: new KeyQueue(environment.clock),
       latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
       limits: {

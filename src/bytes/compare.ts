@@ -18,7 +18,7 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
 /**
  * Returns the number of items whose key is less than `key`, by binary search. Items must be sorted by key.
  */
-export function countBefore(items: readonly KeyedItem[], key: Uint8Array): number {
+export function lowerBound(items: readonly KeyedItem[], key: Uint8Array): number {
   let [low, high] = [0, items.length];
   while (low < high) {
     const middle = (low + high) >>> 1;

@@ -18,7 +18,7 @@ import { getViewInternals } from "../txn/transaction/composite_call.ts";
 import type { TransactionCore } from "../txn/transaction/core.ts";
 import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts";
 import type { CallOptions, Entry, Timestamp } from "../types.ts";
-import { countBefore, equalBytes } from "../bytes/compare.ts";
+import { equalBytes, lowerBound } from "../bytes/compare.ts";
 import { RangeIndex } from "../changes/range_index.ts";
 import type { RowChange } from "../changes/row_matcher.ts";
 
@@ -179,7 +179,7 @@ export class ReadSetIndex {
       let entries: Entry[] | undefined;
       const isChangedBy: RowPredicate = (row) => {
         entries ??= rows.unpack();
-        const next = entries[countBefore(entries, row.key)];
+        const next = entries[lowerBound(entries, row.key)];
         const exists = next !== undefined && equalBytes(next.key, row.key);
         return invalidatesRead(row, { exists, value: isKeysOnly ? undefined : next?.value });
       };

@@ -94,7 +94,7 @@ export async function sendItems<T, I, O>(
   operation: Operation,
 ): Promise<void> {
   const { keyOf, maxSize, sizeOf = () => 1, request, onResponse } = work;
-  const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, maxSize);
+  const toBatches = (items: readonly T[]) => batchByBytes(items, sizeOf, maxSize);
   await runShards(new LazyBatcher({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
     let response: O | typeof STALE;
     try {
@@ -103,7 +103,7 @@ export async function sendItems<T, I, O>(
       if (child.deadline.isAbortReason(error)) throw error;
       return splitInHalf({ region, items }, error);
     }
-    if (response === STALE) return await shardItems(items, { regions, operation: child, keyOf, cut });
+    if (response === STALE) return await shardItems(items, { regions, operation: child, keyOf, toBatches });
     onResponse(response, items);
     return undefined;
   }, { operation, concurrency });

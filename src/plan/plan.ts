@@ -264,8 +264,8 @@ function keysTarget<I, O>(
     input: readonly Uint8Array[],
     operation: Operation,
   ): Promise<PlanShard<O>[]> => {
-    const cut = (items: readonly Uint8Array[]) => batchByCount(items, KEYS_PER_REQUEST);
-    const parts = await shardItems(input, { regions, operation, keyOf: (key) => key, cut });
+    const toBatches = (items: readonly Uint8Array[]) => batchByCount(items, KEYS_PER_REQUEST);
+    const parts = await shardItems(input, { regions, operation, keyOf: (key) => key, toBatches });
     return parts.map(({ region, items }) => createShard(region, items));
   };
   return (operation) => createShards(keys, operation);

@@ -49,19 +49,19 @@ export interface ShardItemsOptions<T> {
   readonly operation: Operation;
   readonly keyOf: (item: T) => Uint8Array;
   /** Splits one region's items into batches. */
-  readonly cut: (items: readonly T[]) => readonly (readonly T[])[];
+  readonly toBatches: (items: readonly T[]) => readonly (readonly T[])[];
 }
 
 /** Groups items by region, and splits each group into batches. */
 export async function shardItems<T>(
   items: readonly T[],
-  { regions, operation, keyOf, cut }: ShardItemsOptions<T>,
+  { regions, operation, keyOf, toBatches }: ShardItemsOptions<T>,
 ): Promise<ItemsShard<T>[]> {
   if (items.length === 0) return [];
   const groups = await regions.groupKeys(items.map(keyOf), operation);
   return groups.flatMap(({ region, indexes }) => {
     const regionItems = indexes.map((index) => items[index] as T);
-    return cut(regionItems).map((batch) => ({ region, items: batch }));
+    return toBatches(regionItems).map((batch) => ({ region, items: batch }));
   });
 }
 

@@ -96,8 +96,8 @@ export async function scanRanges(
 ): Promise<Entry[][]> {
   const shards = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
   await runShards(shards, async ({ scan, entries }, rangeOperation) => {
-    const calls = createNestedScanContext(scope.session, rangeOperation);
-    for await (const page of scanPages(scan, pageLoader(scope, scan), calls)) entries.push(...page);
+    const scanContext = createNestedScanContext(scope.session, rangeOperation);
+    for await (const page of scanPages(scan, pageLoader(scope, scan), scanContext)) entries.push(...page);
     return undefined;
   }, { operation, concurrency: scope.session.routing.concurrency });
   return shards.map(({ entries }) => entries);

@@ -38,7 +38,7 @@ function groupKeys(
     regions,
     operation,
     keyOf,
-    cut: (group) => batchByBytes(group, sizeOf, maxSize),
+    toBatches: (group) => batchByBytes(group, sizeOf, maxSize),
   });
 }
 

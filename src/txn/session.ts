@@ -29,7 +29,7 @@ export interface TxnSession extends Session {
   /** Pre-splits regions for large transactions. */
   readonly splitter?: RegionSplitter | undefined;
   /** All stores, for BroadcastTxnStatus. */
-  readonly targets?: StoreTargets | undefined;
+  readonly stores?: StoreTargets | undefined;
   /** Schedules the transactions of this client that have conflicted. */
   readonly keyQueue?: KeyQueue | undefined;
   /** Detects conflicts between this client's commits locally. */

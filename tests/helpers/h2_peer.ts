@@ -102,7 +102,7 @@ export class PeerConnection {
   }
 
   /** Sends a complete gRPC response with one message and status OK. */
-  response(streamId: number, message: Uint8Array = new Uint8Array(0)): void {
+  respond(streamId: number, message: Uint8Array = new Uint8Array(0)): void {
     this.headers(streamId, { ":status": "200", "content-type": "application/grpc" });
     this.send(FRAME.DATA, 0, streamId, Uint8Array.from([0, ...uint32(message.length), ...message]));
     this.headers(streamId, { "grpc-status": "0" }, true);

@@ -56,7 +56,7 @@ export interface ScriptedStoreOptions {
 }
 
 /** Echoes the key of a `RawGet` as its value. Other commands get an empty response. */
-export function response({ cmd }: ReceivedCommand): BatchCommandsResponse_Response {
+export function echoResponse({ cmd }: ReceivedCommand): BatchCommandsResponse_Response {
   if (cmd.case === undefined) return create(BatchCommandsResponse_ResponseSchema);
   const value = cmd.case === "RawGet" ? { value: cmd.value.key } : {};
   return create(BatchCommandsResponse_ResponseSchema, { cmd: { case: cmd.case, value } as never });
@@ -183,7 +183,7 @@ class Stream implements ScriptedStream {
   respond(commands: readonly ReceivedCommand[], extra: Record<string, unknown> = {}): void {
     const message = create(BatchCommandsResponseSchema, {
       requestIds: commands.map(({ id }) => id),
-      responses: commands.map(response),
+      responses: commands.map(echoResponse),
       ...extra,
     });
     this.call.send(toBinary(BatchCommandsResponseSchema, message));

@@ -18,7 +18,7 @@ for (const isBusy of [false, true]) {
         transport.unary(endpoint, "/test/A", Uint8Array.of(1), wireOptions()).catch(() => {});
       if (isBusy) await connection?.next(FRAME.HEADERS);
       connection?.goaway(lastStreamId, code);
-      if (isBusy && lastStreamId > 0) connection?.response(1);
+      if (isBusy && lastStreamId > 0) connection?.respond(1);
       await until(() => connection?.isClosed === true, "the client closes the connection");
       await transport.close();
       await call;

@@ -106,7 +106,7 @@ test("[CFG-005] the stream and connection receive windows default to 4 MiB", asy
     const call = transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), wireOptions());
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
-    connection.response((await connection.next(FRAME.HEADERS)).streamId);
+    connection.respond((await connection.next(FRAME.HEADERS)).streamId);
     await call;
     // SETTINGS_INITIAL_WINDOW_SIZE has ID 4. The connection window starts at 65,535 bytes (RFC 9113 6.9.2).
     const { payload: settings } = await connection.next(FRAME.SETTINGS);

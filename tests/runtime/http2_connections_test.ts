@@ -43,7 +43,7 @@ test("no stream opens before the peer's SETTINGS, and MAX_CONCURRENT_STREAMS app
       const { streamId } = await connection.next(FRAME.HEADERS);
       assert.deepEqual(connection.frames.filter((frame) => frame.type === FRAME.HEADERS), []);
       assert.equal(transport.stats().streams, 1);
-      connection.response(streamId, ONE);
+      connection.respond(streamId, ONE);
     }
     await Promise.all(calls);
   });
@@ -82,7 +82,7 @@ test("queued calls start when the peer raises MAX_CONCURRENT_STREAMS", async () 
     assert.equal(transport.stats().waitingCalls, 1);
     const connection = peer.connections[0] ?? assert.fail();
     connection.settings([MAX_CONCURRENT_STREAMS, 10]);
-    connection.response((await connection.next(FRAME.HEADERS)).streamId, ONE);
+    connection.respond((await connection.next(FRAME.HEADERS)).streamId, ONE);
     await call;
   });
 });
@@ -118,9 +118,9 @@ test("after GOAWAY, in-flight calls finish and new calls use a new connection", 
     const next = transport.unary(endpoint, "/test/A", ONE, wireOptions());
     await until(() => peer.connections.length === 2, "the second connection");
     const second = peer.connections[1] ?? assert.fail();
-    second.response((await second.next(FRAME.HEADERS)).streamId, Uint8Array.of(2));
+    second.respond((await second.next(FRAME.HEADERS)).streamId, Uint8Array.of(2));
     assert.deepEqual((await next).message, Uint8Array.of(2));
-    first.response(streamId, Uint8Array.of(1));
+    first.respond(streamId, Uint8Array.of(1));
     assert.deepEqual((await oldCall).message, Uint8Array.of(1));
     await until(() => first.isClosed && transport.stats().sockets === 1, "the old connection closed");
   });
@@ -136,7 +136,7 @@ test("calls above a GOAWAY's last stream ID fail as not executed", async () => {
     await connection.next(FRAME.HEADERS);
     connection.goaway(first.streamId);
     assertLost(await failureOf(calls[1] ?? assert.fail()), false);
-    connection.response(first.streamId, ONE);
+    connection.respond(first.streamId, ONE);
     await calls[0];
   });
 });
@@ -256,7 +256,7 @@ test("calls to a slow peer stay open while it acknowledges pings", async () => {
     const connection = peer.connections[0] ?? assert.fail();
     const { streamId } = await connection.next(FRAME.HEADERS);
     for (let pings = 0; pings < 3; pings++) await connection.next(FRAME.PING);
-    connection.response(streamId, ONE);
+    connection.respond(streamId, ONE);
     await call;
   });
 });

@@ -25,7 +25,7 @@ function bytesOf(respond: (peer: PeerConnection) => void): Uint8Array {
 
 function samplesOf(streamId: number): Uint8Array[] {
   return [
-    bytesOf((peer) => peer.response(streamId, new Uint8Array(30).fill(7))),
+    bytesOf((peer) => peer.respond(streamId, new Uint8Array(30).fill(7))),
     bytesOf((peer) => {
       peer.settings([4, 70_000], [5, 20_000]);
       peer.send(FRAME.WINDOW_UPDATE, 0, 0, Uint8Array.from(uint32(100)));

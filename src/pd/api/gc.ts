@@ -88,12 +88,12 @@ interface StateScope extends GcScope {
 }
 
 export interface ScopedGcClient {
-  readonly calls: GcClient;
+  readonly client: GcClient;
   readonly scope: GcScope;
 }
 
 export function createScopedGcClient(conn: PdConnection, { keyspaceId }: GcScope): ScopedGcClient {
-  return { calls: new GcClient(conn), scope: { keyspaceId } };
+  return { client: new GcClient(conn), scope: { keyspaceId } };
 }
 
 export class GcClient {

@@ -154,11 +154,11 @@ export class TsoSource {
 
   async #find(deadline: Deadline, failedAddress?: string): Promise<TsoGroupWithPrimary> {
     const servers = [...this.#group?.members ?? [], ...this.#mode.current?.tsoAddresses ?? []];
-    const group = await this.#groupFinder.discovery([...new Set(servers)], { deadline, failedAddress });
+    const group = await this.#groupFinder.discover([...new Set(servers)], { deadline, failedAddress });
     // Other servers report the primary even if this client cannot reach it. So if it failed before, query it
     // directly to check that it is reachable.
     const hasPrimaryFailed = failedAddress === undefined && group.primary === this.#failedPrimary;
-    if (hasPrimaryFailed) await this.#groupFinder.discovery([group.primary], { deadline, failedAddress });
+    if (hasPrimaryFailed) await this.#groupFinder.discover([group.primary], { deadline, failedAddress });
     return this.#group = group;
   }
 
@@ -209,7 +209,7 @@ export class TsoGroupFinder {
    * Queries all servers in parallel. A response that still reports `failedAddress` as the primary is used
    * only as a last resort. Rejects if no server reports a primary.
    */
-  async discovery(
+  async discover(
     addresses: readonly string[],
     { deadline, failedAddress }: { readonly deadline: Deadline; readonly failedAddress: string | undefined },
   ): Promise<TsoGroupWithPrimary> {

@@ -127,7 +127,7 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
           target: () => faultTargetOf(scope, method.name, request),
           output: method.output,
           sink: {
-            response: send,
+            respond: send,
             respondWithWrongId: send,
             corrupt: () => respond(() => void stream.call.send(CORRUPT_MESSAGE)),
             end: (status) => stream.end(status),

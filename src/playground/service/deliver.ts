@@ -12,7 +12,7 @@ import { stringErrorResponse } from "./error_response.ts";
 import { toStatus } from "./table.ts";
 
 export interface ResponseSink {
-  response(message: Message): void;
+  respond(message: Message): void;
   /** Sends an undecodable message. */
   corrupt(): void;
   /** Responds with a wrong request ID. A call without request IDs gets a normal response. */
@@ -35,7 +35,7 @@ export interface Delivery {
 /** Executes the call and responds, unless a fault rule overrides that. */
 export function deliver(cluster: Cluster, delivery: Delivery): void {
   const plan = cluster.faults.plan(delivery.target);
-  if (plan === undefined) return execute(delivery, (response) => delivery.sink.response(response));
+  if (plan === undefined) return execute(delivery, (response) => delivery.sink.respond(response));
   const applyFault = (): void => applyEffect(cluster, delivery, plan.effect);
   if (plan.delayMs > 0) cluster.schedule(plan.delayMs, applyFault);
   else applyFault();
@@ -46,24 +46,24 @@ function applyEffect(cluster: Cluster, delivery: Delivery, effect: FaultEffect |
   switch (effect?.type) {
     case undefined:
     case "delay":
-      return execute(delivery, (response) => sink.response(response));
+      return execute(delivery, (response) => sink.respond(response));
     case "region-error": {
       const error = typeof effect.error === "function" ? effect.error(delivery.target()) : effect.error;
       return executeIf(
         delivery,
         effect.isExecuted === true,
-        () => sink.response(create(output, { regionError: error } as MessageInitShape<DescMessage>)),
+        () => sink.respond(create(output, { regionError: error } as MessageInitShape<DescMessage>)),
       );
     }
     case "request-error":
       return executeIf(
         delivery,
         effect.isExecuted === true,
-        () => sink.response(stringErrorResponse(output, effect.message)),
+        () => sink.respond(stringErrorResponse(output, effect.message)),
       );
     case "pd-error": {
       const header = { clusterId: cluster.clusterId, error: { type: effect.code, message: effect.message } };
-      return sink.response(create(output, { header } as MessageInitShape<DescMessage>));
+      return sink.respond(create(output, { header } as MessageInitShape<DescMessage>));
     }
     case "status":
       return executeIf(
@@ -81,13 +81,13 @@ function applyEffect(cluster: Cluster, delivery: Delivery, effect: FaultEffect |
       return executeIf(delivery, effect.isExecuted, () => sink.disconnect());
     case "duplicate":
       return execute(delivery, (firstResponse) => {
-        sink.response(firstResponse);
-        execute(delivery, (secondResponse) => sink.response(secondResponse));
+        sink.respond(firstResponse);
+        execute(delivery, (secondResponse) => sink.respond(secondResponse));
       });
     case "corrupt":
       return execute(delivery, () => sink.corrupt());
     case "pad":
-      return execute(delivery, (response) => sink.response(padResponse(response, effect.bytes)));
+      return execute(delivery, (response) => sink.respond(padResponse(response, effect.bytes)));
     case "unknown-id":
       return execute(delivery, (response) => sink.respondWithWrongId(response));
   }
@@ -144,7 +144,7 @@ export function unarySink(
     call.end();
   };
   return {
-    response: respond,
+    respond,
     corrupt: () => {
       call.send(CORRUPT_MESSAGE);
       call.end();

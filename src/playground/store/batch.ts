@@ -85,7 +85,7 @@ export function serveBatch(
     const toBatchResponse = (response: Message): BatchResponse["response"] =>
       ({ cmd: { case: batchCase, value: response } }) as unknown as BatchResponse["response"];
     return {
-      response: (message) => {
+      respond: (message) => {
         push({ id, response: toBatchResponse(message) });
         settle();
       },

@@ -32,7 +32,7 @@ export class RegionIndex {
     const last = this.#lastHit;
     if (last !== undefined && last.contains(key)) return last;
     const { regions } = this.#pages[this.#findPage(key, INCLUSIVE)] as RegionPage;
-    const count = countBefore(regions, key, INCLUSIVE);
+    const count = searchRegions(regions, key, INCLUSIVE);
     const region = regions[count - 1];
     // The next region starts after the key, so the end comparison is needed only if there may be a gap.
     if (region === undefined || !(region.sharesEnd(regions[count]) || region.endsAfter(key))) {
@@ -100,7 +100,7 @@ export class RegionIndex {
     const start = region.startView;
     const pageIndex = this.#findPage(start, INCLUSIVE);
     const page = this.#pages[pageIndex] as RegionPage;
-    const index = countBefore(page.regions, start, EXCLUSIVE);
+    const index = searchRegions(page.regions, start, EXCLUSIVE);
     if (page.regions[index] !== region) return;
     page.remove(index);
     this.#size--;
@@ -111,7 +111,7 @@ export class RegionIndex {
   from(start: Uint8Array, count: number): Region[] {
     let pageIndex = this.#findPage(start, EXCLUSIVE);
     const { regions } = this.#pages[pageIndex] as RegionPage;
-    const index = countBefore(regions, start, EXCLUSIVE);
+    const index = searchRegions(regions, start, EXCLUSIVE);
     const result = regions.slice(index, index + count);
     while (result.length < count && ++pageIndex < this.#pages.length) {
       result.push(...(this.#pages[pageIndex] as RegionPage).regions.slice(0, count - result.length));
@@ -131,7 +131,7 @@ export class RegionIndex {
     const start = region.startView;
     const pageIndex = this.#findPage(start, EXCLUSIVE);
     const page = this.#pages[pageIndex] as RegionPage;
-    const index = countBefore(page.regions, start, EXCLUSIVE);
+    const index = searchRegions(page.regions, start, EXCLUSIVE);
     page.insert(index, region);
     this.#size++;
     this.#byId.set(region.compactId, region);
@@ -144,14 +144,14 @@ export class RegionIndex {
   /** Returns the last region that starts before the key (or at it, with `INCLUSIVE`). */
   #findPrevious(key: Uint8Array, bound: Bound): Region | undefined {
     const { regions } = this.#pages[this.#findPage(key, bound)] as RegionPage;
-    return regions[countBefore(regions, key, bound) - 1];
+    return regions[searchRegions(regions, key, bound) - 1];
   }
 
   /** Returns the successor of the region that `#findPrevious()` returns. */
   #findNext(key: Uint8Array, bound: Bound): Region | undefined {
     const pageIndex = this.#findPage(key, bound);
     const { regions } = this.#pages[pageIndex] as RegionPage;
-    return regions[countBefore(regions, key, bound)] ?? this.#pages[pageIndex + 1]?.regions[0];
+    return regions[searchRegions(regions, key, bound)] ?? this.#pages[pageIndex + 1]?.regions[0];
   }
 
   /** Returns the last page that starts before the key (or at it, with `INCLUSIVE`), or else 0. */
@@ -169,7 +169,7 @@ export class RegionIndex {
 }
 
 /** Counts the regions that start before the key (or at it, with `INCLUSIVE`). */
-function countBefore(list: readonly Region[], key: Uint8Array, bound: Bound): number {
+function searchRegions(list: readonly Region[], key: Uint8Array, bound: Bound): number {
   let low = 0;
   let high = list.length;
   // A prefix that the key shares with both search bounds is common to all regions between them, and can be

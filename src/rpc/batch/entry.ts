@@ -341,13 +341,13 @@ export class EntryQueue implements EntryContainer {
   }
 
   /** Returns the unsettled entries, in order. */
-  queuedCount(): BatchEntry[] {
+  entries(): BatchEntry[] {
     return this.#entries.slice(this.#head).filter((entry) => !entry.isSettled);
   }
 
   /** Removes and returns the unsettled entries, in order. */
   drain(): BatchEntry[] {
-    const entries = this.queuedCount();
+    const entries = this.entries();
     for (const entry of entries) entry.container = undefined;
     this.#pendingCount = 0;
     this.#bytes = 0;

@@ -360,7 +360,7 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
   }
 
   #entries(): BatchEntry[] {
-    const entries = this.#queue.queuedCount();
+    const entries = this.#queue.entries();
     for (const stream of [...this.#streams, ...this.#drainingStreams]) {
       if (stream !== undefined) { for (const entry of stream.pending()) entries.push(entry); }
     }

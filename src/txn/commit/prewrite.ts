@@ -91,7 +91,7 @@ async function buildBatches(
     regions,
     operation,
     keyOf: ({ key }) => key,
-    cut: asSingleBatch,
+    toBatches: asSingleBatch,
   });
   if (parent === undefined) state.regions = groups.length;
   const batches = groups.flatMap(({ region, items }) => {

@@ -6,7 +6,7 @@
 // (`src/storage/lock_manager/lock_waiting_queue.rs`). Batches are therefore sent in no-wait mode, and a
 // blocked key is retried in a single-key request while no later key is held.
 
-import { compareBytes, countBefore } from "../../bytes/compare.ts";
+import { compareBytes, lowerBound } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import type { LockedKey, LockTarget } from "./pessimistic_request.ts";
 
@@ -55,7 +55,7 @@ export async function lockInOrder(targets: readonly LockTarget[], steps: LockSte
     const firstUnlocked = run.findIndex(({ key }) => !keys.has(key));
     locked.push(...acquired.slice(0, firstUnlocked));
     await steps.rollBack(acquired.slice(firstUnlocked).map(({ target }) => target.key));
-    const blockerIndex = Math.min(Math.max(firstUnlocked, countBefore(run, blocker)), run.length - 1);
+    const blockerIndex = Math.min(Math.max(firstUnlocked, lowerBound(run, blocker)), run.length - 1);
     if (run.length - firstUnlocked <= MAX_SEQUENTIAL_KEYS) {
       runs.push(...run.slice(firstUnlocked).reverse().map((target) => [target]));
     } else {runs.push(

@@ -178,7 +178,7 @@ async function buildBatches(
     regions,
     operation,
     keyOf: ({ key }) => key,
-    cut: (items) => batchByBytes(items, sizeOf, batchBytes),
+    toBatches: (items) => batchByBytes(items, sizeOf, batchBytes),
   });
   return batches.map(({ region, items }) => ({ region, targets: items, isRetry }));
 }

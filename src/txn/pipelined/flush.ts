@@ -58,12 +58,17 @@ export async function flushWrites(flush: FlushOptions, operation: Operation): Pr
   // Flush is idempotent: TiKV ignores a repeated generation (`GenerationOutOfOrder`).
   const retryingSender = idempotentSender(sender);
   const sizeOf = lockSizer(flush.primary, { batchBytes, settings: session.settings });
-  const cut = (items: readonly CommitMutation[]) => batchByBytes(items, sizeOf, batchBytes);
-  const batches = new FlushBatches(flush.mutations, { regions, cut });
+  const toBatches = (items: readonly CommitMutation[]) => batchByBytes(items, sizeOf, batchBytes);
+  const batches = new FlushBatches(flush.mutations, { regions, toBatches });
   await runShards<FlushBatch>(batches, async (batch, child) => {
     const staleMutations = await flushBatch(flush, batch, { sender: retryingSender, operation: child });
     if (staleMutations === undefined) return undefined;
-    return await shardItems(staleMutations, { regions, operation: child, keyOf: ({ key }) => key, cut });
+    return await shardItems(staleMutations, {
+      regions,
+      operation: child,
+      keyOf: ({ key }) => key,
+      toBatches,
+    });
   }, { operation, concurrency: flush.concurrency });
 }
 
@@ -239,18 +244,18 @@ export function* iterateMutations(
 export class FlushBatches implements ShardSource<FlushBatch> {
   readonly #regions: RegionSource;
   readonly #mutations: Iterator<CommitMutation, void>;
-  readonly #cut: ShardItemsOptions<CommitMutation>["cut"];
+  readonly #toBatches: ShardItemsOptions<CommitMutation>["toBatches"];
   /** The last batch, which is not full yet. */
   #partialBatch: FlushBatch | undefined;
   isDone = false;
 
   constructor(
     mutations: Iterable<CommitMutation, void>,
-    { regions, cut }: Omit<ShardItemsOptions<CommitMutation>, "operation" | "keyOf">,
+    { regions, toBatches }: Omit<ShardItemsOptions<CommitMutation>, "operation" | "keyOf">,
   ) {
     this.#regions = regions;
     this.#mutations = mutations[Symbol.iterator]();
-    this.#cut = cut;
+    this.#toBatches = toBatches;
   }
 
   async next(operation: Operation): Promise<FlushBatch[]> {
@@ -266,7 +271,7 @@ export class FlushBatches implements ShardSource<FlushBatch> {
         const isSameRegion = partialBatch !== undefined && partialBatch.region === region;
         if (partialBatch !== undefined && !isSameRegion) batches.push(partialBatch);
         const regionMutations = isSameRegion ? [...partialBatch.items, ...items] : items;
-        const chunks = this.#cut(regionMutations).map((chunk) => ({ region, items: chunk }));
+        const chunks = this.#toBatches(regionMutations).map((chunk) => ({ region, items: chunk }));
         this.#partialBatch = chunks.pop();
         batches.push(...chunks);
       }

@@ -46,9 +46,9 @@ export async function readFlushed(
 }
 
 /** Scans the flushed writes in key order: ScanLock finds the keys, and BufferBatchGet reads their values. */
-export function scanFlushed(txn: TxnContext, scan: ScanRequest, calls: ScanContext): Pages<LayerEntry> {
+export function scanFlushed(txn: TxnContext, scan: ScanRequest, scanContext: ScanContext): Pages<LayerEntry> {
   const { isKeysOnly } = scan;
-  return scanPages(scan, (page, operation) => loadPage(txn, { page, isKeysOnly }, operation), calls);
+  return scanPages(scan, (page, operation) => loadPage(txn, { page, isKeysOnly }, operation), scanContext);
 }
 
 async function loadPage(

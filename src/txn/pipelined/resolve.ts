@@ -94,8 +94,8 @@ export async function broadcast(
   status: BroadcastStatus,
   operation: Operation,
 ): Promise<void> {
-  const { targets } = session;
-  if (targets === undefined) return;
+  const { stores } = session;
+  if (stores === undefined) return;
   const { minCommitTs = 0n, commitTs = 0n, rolledBack = false, isCompleted = false } = status;
   const body = { txnStatus: [{ startTs, minCommitTs, commitTs, rolledBack, isCompleted }] };
   const child = operation.fork({
@@ -103,9 +103,9 @@ export async function broadcast(
     isolatesUndetermined: true,
   });
   try {
-    await runShards(await targets.list(child), async (store, storeOperation) => {
+    await runShards(await stores.list(child), async (store, storeOperation) => {
       // An old or unreachable store must not stop the broadcast.
-      await targets.send(store, { command: COMMANDS.BroadcastTxnStatus, body }, storeOperation).catch(
+      await stores.send(store, { command: COMMANDS.BroadcastTxnStatus, body }, storeOperation).catch(
         () => {},
       );
       return undefined;

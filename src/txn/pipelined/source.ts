@@ -56,15 +56,15 @@ export class PipelinedSource implements SnapshotSource {
     return this.#snapshot.count(range, operation);
   }
 
-  async *scanPages(scan: SnapshotScan, calls: ScanContext): Pages {
-    if (scan.reverse) return yield* this.#scanReverse(scan, calls);
+  async *scanPages(scan: SnapshotScan, scanContext: ScanContext): Pages {
+    if (scan.reverse) return yield* this.#scanReverse(scan, scanContext);
     const pipeline = this.#pipeline;
     const { range, isKeysOnly, limit } = scan;
     // The transaction's deletes can hide rows, so the snapshot scan has no limit; a small limit still sets
     // the page size.
     const { batchSize = limit <= SHORT_SCAN_KEYS ? limit : undefined } = scan;
     const unlimitedScan = { ...scan, batchSize, limit: Infinity };
-    const snapshot = new PageLayer(this.#snapshot.scanPages(unlimitedScan, calls));
+    const snapshot = new PageLayer(this.#snapshot.scanPages(unlimitedScan, scanContext));
     let flushedLayer: PageLayer | undefined;
     let generation = 0n;
     let remainingRange: KeyRange | undefined = range;
@@ -75,7 +75,7 @@ export class PipelinedSource implements SnapshotSource {
           generation = pipeline.flushedGeneration;
           await flushedLayer?.close();
           flushedLayer = new PageLayer(
-            scanFlushed(pipeline.txn, { ...unlimitedScan, range: remainingRange }, calls),
+            scanFlushed(pipeline.txn, { ...unlimitedScan, range: remainingRange }, scanContext),
           );
         }
         await Promise.all([snapshot.fill(), flushedLayer?.fill()]);
@@ -102,10 +102,10 @@ export class PipelinedSource implements SnapshotSource {
   /** ScanLock is forward-only, so a reverse scan is valid only before the first write. */
   async *#scanReverse(
     scan: SnapshotScan,
-    calls: ScanContext,
+    scanContext: ScanContext,
   ): Pages {
     this.#assertNoWrites();
-    for await (const page of this.#snapshot.scanPages(scan, calls)) {
+    for await (const page of this.#snapshot.scanPages(scan, scanContext)) {
       this.#assertNoWrites();
       yield page;
     }

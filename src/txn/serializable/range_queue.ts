@@ -5,7 +5,7 @@
 // holder's reads. Correctness does not depend on this.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { countBefore, equalBytes } from "../../bytes/compare.ts";
+import { equalBytes, lowerBound } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
@@ -43,7 +43,7 @@ export function rangesWrittenTo(
 ): KeyRange[] {
   const ranges = new KeyMap<KeyRange>();
   for (const { range } of [...reads.counts, ...reads.ranges.map(({ scan }) => scan)]) {
-    const first = mutations[countBefore(mutations, range.start)];
+    const first = mutations[lowerBound(mutations, range.start)];
     if (first !== undefined && contains(range, first.key)) ranges.set(range.start, range);
     if (ranges.size === MAX_SENTINELS) break;
   }

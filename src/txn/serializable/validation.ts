@@ -16,7 +16,7 @@
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { compareBytes, countBefore, equalBytes } from "../../bytes/compare.ts";
+import { compareBytes, equalBytes, lowerBound } from "../../bytes/compare.ts";
 import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { kindOf } from "../../errors.ts";
 import { createNestedScanContext } from "../../plan/scan.ts";
@@ -132,9 +132,9 @@ class Validator {
     const shards = await shardRange(read.range, this.#validation.txn.session.routing.regions, operation);
     const allRows = read.rows.unpack();
     const check = (range: KeyRange): ValidationTask => (child) => {
-      const end = range.end.length === 0 ? allRows.length : countBefore(allRows, range.end);
+      const end = range.end.length === 0 ? allRows.length : lowerBound(allRows, range.end);
       return this.#checkRange(
-        { ...read, range, rows: allRows.slice(countBefore(allRows, range.start), end) },
+        { ...read, range, rows: allRows.slice(lowerBound(allRows, range.start), end) },
         child,
       );
     };

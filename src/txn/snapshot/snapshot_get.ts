@@ -121,7 +121,7 @@ async function regroup(
     regions,
     operation,
     keyOf: (key) => key,
-    cut: (items) => [items],
+    toBatches: (items) => [items],
   });
   return batches.map((batch) => ({ ...batch, isRetry: true }));
 }

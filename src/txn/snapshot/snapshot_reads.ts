@@ -45,8 +45,8 @@ export class SnapshotReads extends SnapshotContext {
   }
 
   /** Scans a range, prefetching one page. */
-  scanPages(scan: SnapshotScan, calls: ScanContext): Pages {
-    return scanSnapshot(this, scan, calls);
+  scanPages(scan: SnapshotScan, scanContext: ScanContext): Pages {
+    return scanSnapshot(this, scan, scanContext);
   }
 
   /** Returns the cached keys, or none if there are more than `limit`. */

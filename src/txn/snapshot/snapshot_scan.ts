@@ -26,9 +26,9 @@ import type { SnapshotScanOptions } from "./snapshot_options.ts";
 
 export type SnapshotScan = ScanRequest & Pick<SnapshotScanOptions, "sampleStep">;
 
-export function scanSnapshot(snapshot: SnapshotContext, scan: SnapshotScan, calls: ScanContext): Pages {
+export function scanSnapshot(snapshot: SnapshotContext, scan: SnapshotScan, scanContext: ScanContext): Pages {
   snapshot.assertFixedTs("scan");
-  return scanPages(scan, (page, operation) => loadPage(snapshot, { page, scan }, operation), calls);
+  return scanPages(scan, (page, operation) => loadPage(snapshot, { page, scan }, operation), scanContext);
 }
 
 interface ScanPageRequest {

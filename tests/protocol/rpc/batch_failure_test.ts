@@ -9,7 +9,7 @@ import { Deadline } from "../../../src/async/time/deadline.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import type { ServerCall } from "../../../src/rpc/server.ts";
-import { ADDRESS, response, ScriptedStore } from "../../helpers/scripted_store.ts";
+import { ADDRESS, echoResponse, ScriptedStore } from "../../helpers/scripted_store.ts";
 import { rpcError } from "../../helpers/error_kind.ts";
 
 test("[RPC-014] a broken stream immediately fails its commands, and not those of other streams", async () => {
@@ -146,7 +146,7 @@ test("a malformed response within a batch fails only its command", async () => {
   ] as const;
   await store.settle();
   const [batch = []] = store.stream(0).batches;
-  const responses = batch.map(response);
+  const responses = batch.map(echoResponse);
   // A response of the wrong type, an empty one and a truncated one.
   responses[1] = create(BatchCommandsResponse_ResponseSchema, { cmd: { case: "RawPut", value: {} } });
   responses[2] = create(BatchCommandsResponse_ResponseSchema);

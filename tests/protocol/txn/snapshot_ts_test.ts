@@ -9,7 +9,7 @@ import { fault } from "../../../src/playground/mod.ts";
 import { type ClientFixture, startClientFixture } from "./client_fixture.ts";
 
 const MODES = ["optimistic", "pessimistic"] as const;
-const PATHS = ["1pc", "async", "2pc"] as const;
+const COMMIT_PROTOCOLS = ["1pc", "async", "2pc"] as const;
 
 /** Writes "k" and "gone", and returns a timestamp after that commit. */
 async function seedOldData({ client, run }: ClientFixture): Promise<Timestamp> {
@@ -22,7 +22,7 @@ async function seedOldData({ client, run }: ClientFixture): Promise<Timestamp> {
 
 for (const mode of MODES) {
   test(`[TXN-004] two transactions with the same read timestamp conflict instead of losing a write (${mode})`, async () => {
-    for (const commit of PATHS) {
+    for (const commit of COMMIT_PROTOCOLS) {
       await using fixture = await startClientFixture();
       const { client, run } = fixture;
       const startTs = await seedOldData(fixture);

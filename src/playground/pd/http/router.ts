@@ -92,7 +92,7 @@ function serve(
     target: () => ({ method: name, storeId: undefined, member: member.name, regionId: undefined, keys: [] }),
     output: AnySchema,
     sink: {
-      response: sendResponse,
+      respond: sendResponse,
       respondWithWrongId: sendResponse,
       corrupt: () => respond(call, 200, "{"),
       end,

@@ -6,11 +6,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sharding } from "../../../helpers/shard.ts";
 import {
+  COMMIT_PROTOCOLS,
   type EventName,
   EVENTS,
   type FaultPoint,
   type Outcome,
-  PATHS,
   runFaultPoint,
 } from "./fault_points.ts";
 
@@ -36,7 +36,7 @@ function stepAfter(distance: number): number {
   return distance < 30 ? 1 : 7;
 }
 
-for (const path of Object.keys(PATHS)) {
+for (const path of Object.keys(COMMIT_PROTOCOLS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
     if (!isInShard()) continue;
     test(`[T-01] [T-02] [T-03] [T-20] [T-21] ${path} is atomic at every client crash point (${event})`, async () => {

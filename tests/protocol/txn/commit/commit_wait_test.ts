@@ -13,14 +13,14 @@ function timestampIn(fixture: CommitFixture, ms: number): Timestamp {
   return timestampOf(BigInt(fixture.clock.now() + ms), 0n);
 }
 
-const PATHS: Readonly<Record<string, BeginOptions>> = {
+const COMMIT_PROTOCOLS: Readonly<Record<string, BeginOptions>> = {
   "2pc": { commit: "2pc" },
   "async": { commit: "async" },
   "1pc": { commit: "1pc" },
   "async, causal": { commit: "async", causalConsistency: true },
 };
 
-for (const [name, options] of Object.entries(PATHS)) {
+for (const [name, options] of Object.entries(COMMIT_PROTOCOLS)) {
   test(`[TXN-078] [OBS-062] commitAfter() delays the commit until its commitTs exceeds the given timestamp (${name})`, async () => {
     await using fixture = await CommitFixture.start();
     const reported: CommitInfo[] = [];

@@ -19,7 +19,7 @@ const CONTENDER_VALUE = "rival";
 const RESOLVER_VALUE = "helper";
 
 /** Commit paths under test. */
-export const PATHS: Readonly<
+export const COMMIT_PROTOCOLS: Readonly<
   Record<string, { readonly keys: readonly string[]; readonly options: BeginOptions }>
 > = {
   "optimistic 2PC": { keys: ALL_KEYS, options: { commit: "2pc" } },
@@ -435,7 +435,7 @@ async function runResolver(
 }
 
 function pathOf({ path }: FaultPoint): { readonly keys: readonly string[]; readonly options: BeginOptions } {
-  const lookupResult = PATHS[path];
+  const lookupResult = COMMIT_PROTOCOLS[path];
   if (lookupResult === undefined) throw new RangeError(`Cannot run "${path}": there is no such path`);
   return lookupResult;
 }

@@ -49,7 +49,7 @@ async function readAll(fixture: TxnFixture): Promise<(string | undefined)[]> {
   return values;
 }
 
-const PATHS = [
+const COMMIT_PROTOCOLS = [
   { name: "2PC", options: { commit: "2pc" }, method: "KvCommit" },
   { name: "async commit", options: { commit: "async" }, method: "KvPrewrite" },
   { name: "1PC", options: { commit: "1pc" }, method: "KvPrewrite", isOneRegion: true },
@@ -61,7 +61,7 @@ const PATHS = [
   },
 ] as const;
 
-for (const { name, options, method, ...rest } of PATHS) {
+for (const { name, options, method, ...rest } of COMMIT_PROTOCOLS) {
   const splitKeys = "isOneRegion" in rest ? [] : ["m"];
   for (const isExecuted of [true, false]) {
     const lostMessage = isExecuted ? "response" : "request";
