@@ -400,7 +400,7 @@ export const OWN: readonly KnownBug[] = [
     from: "9317774",
     patches: [{
       file: "src/server/web_server.ts",
-      text: 'request.on("close", () => resolve("cut"));',
+      text: 'request.on("close", () => resolve("truncated"));',
       replacement: 'request.on("close", () => resolve(joinBytes(chunks)));',
     }],
     caughtBy: {
