@@ -12,7 +12,7 @@ import type { TupleItem } from "../codec/tuple.ts";
 import type { ScanOptions } from "../plan/scan_options.ts";
 import type { ScanResult } from "../plan/scan_result.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
-import { maxKeyBytesOf, runComposite } from "../txn/transaction/composite_call.ts";
+import { runComposite } from "../txn/transaction/composite_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import {
   type IndexEntry,
@@ -22,6 +22,7 @@ import {
   toTuple,
   TUPLE,
 } from "./layout.ts";
+import { StoredRecord } from "./stored_record.ts";
 import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
 
 /**
@@ -165,8 +166,8 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   /**
    * Reads the records of index hits, and drops each hit that no longer matches its record. This happens if
    * the entry is stale, or if the transaction locked the record and so read it at a later timestamp than the
-   * index. Such a hit is kept if the record belongs in `range` and the index has no current entry for it, as
-   * before migrate(), because the scan would otherwise miss the record.
+   * index. The hit of an unmigrated record is kept if the record belongs in `range`, unless the index also has
+   * the entry of a later version, so that a scan returns the record once.
    */
   async #loadRecords(
     hits: readonly IndexHit[],
@@ -181,15 +182,17 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
       const value = coding.decodeValue(encoded, id);
       const entry = this.#currentEntry(id, value);
       if (entry === undefined) return [];
-      const moved = equalBytes(entry.key, indexKey) ? undefined : entry;
-      return !moved || (range && contains(range, moved.key)) ? [{ id, value, moved }] : [];
+      if (equalBytes(entry.key, indexKey)) return [{ id, value, later: [] }];
+      if (range === undefined || !contains(range, entry.key)) return [];
+      const candidates = new StoredRecord(this.#layout, id, encoded).candidates
+        .filter(({ spec }) => spec === this.#spec);
+      const position = candidates.findIndex(({ key }) => equalBytes(key, indexKey));
+      return position < 0 ? [] : [{ id, value, later: candidates.slice(0, position) }];
     });
-    const maxKeyBytes = maxKeyBytesOf(this.#root);
-    const movedKeys = records.flatMap(({ moved }) =>
-      moved && moved.key.length <= maxKeyBytes ? [moved.key] : []
-    );
-    const indexed = movedKeys.length > 0 ? await this.#root.batchGet(movedKeys, options) : undefined;
-    return records.filter(({ moved }) => !moved || !equalBytes(indexed?.get(moved.key) ?? EMPTY, moved.value))
+    const laterKeys = records.flatMap(({ later }) => later.map(({ key }) => key));
+    const indexed = laterKeys.length > 0 ? await this.#root.batchGet(laterKeys, options) : undefined;
+    const isIndexed = ({ key, value }: IndexEntry): boolean => equalBytes(indexed?.get(key) ?? EMPTY, value);
+    return records.filter(({ later }) => !later.some(isIndexed))
       .map(({ id, value }) => ({ key: coding.decodeKey(id), value }));
   }
 

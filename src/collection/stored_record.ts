@@ -45,14 +45,14 @@ export class StoredRecord {
     }
     try {
       for (const version of layout.versioning?.decodeVersions(encoded) ?? [json().decode(encoded)]) {
-        (this.#unvalidatedEntries ??= []).push(...layout.deriveEntries(id, version).entries);
+        (this.#unvalidatedEntries ??= []).unshift(...layout.deriveEntries(id, version).entries);
       }
     } catch {
       // The bytes are not JSON, or an upgrade failed. Keep the candidates found so far.
     }
   }
 
-  /** The entries that this or an earlier codec may have written. May contain duplicates. */
+  /** The entries that this or an earlier codec may have written, latest first. May contain duplicates. */
   get candidates(): readonly IndexEntry[] {
     return [...this.derived.entries, ...this.#unvalidatedEntries ?? []];
   }

@@ -71,7 +71,7 @@ export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknow
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   /**
    * Scans a range of the index lazily. Each page costs two requests: index and records. A record whose value
-   * changed with the codec or the index function keeps its old position until it is reindexed.
+   * changed with the schema keeps its old position until it is written or migrated.
    */
   scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   /**

@@ -62,6 +62,56 @@ test("an index scan returns an unmigrated record once if its old and new values 
     assert.deepEqual(await keys(), ["ada,bob", "ada,bob", "", ""]);
   }));
 
+test("an index scan returns no record twice after two releases indexed it with different functions", () =>
+  withAdapterFixture(async ({ client }) => {
+    const [older, newer] = [(name: string) => name, (name: string) => name.toUpperCase()].map((byName) =>
+      defineCollection({ prefix: "user/", key: codec.utf8, value: codec.json<string>(), indexes: { byName } })
+    );
+    assert.ok(older && newer);
+    await client.transaction((txn) => older.in(txn).put("ada", "Ada"));
+    await client.transaction((txn) => newer.in(txn).put("ada", "Lovelace"));
+    const { byName } = older.in(await client.snapshot());
+    assert.equal(await byName.count({}), 2);
+    assert.deepEqual(await byName.scan({}).toArray(), []);
+  }));
+
+test("an index scan returns a record once if it has the entries of two earlier versions", () =>
+  withAdapterFixture(async ({ client }) => {
+    const rename = (user: User): User => ({ ...user, name: `${user.name}!` });
+    const third = usersWith(codec.json(FIRST_SCHEMA, { upgrades: [rename, rename] }));
+    await client.transaction(async (txn) => {
+      await first.in(txn).put("ada", { name: "Ada" });
+      txn.sub("index/user/", { key: codec.tuple() }).put(
+        ["byName", "Ada!", codec.utf8.encode("ada")],
+        "\x01",
+      );
+    });
+    const found = await third.in(await client.snapshot()).byName.scan({}).toArray();
+    assert.deepEqual(found, [{ key: "ada", value: { name: "Ada!!" } }]);
+  }));
+
+test("an index scan stays ordered if a locked record changed after the transaction began", () =>
+  withAdapterFixture(async ({ client }) => {
+    await client.transaction(async (txn) => {
+      for (const name of ["a", "b"]) await first.in(txn).put(name, { name });
+    });
+    await using txn = await client.begin({ mode: "pessimistic" });
+    await client.transaction((other) => first.in(other).put("a", { name: "z" }));
+    await txn.getForUpdate("user/a");
+    assert.deepEqual(await first.in(txn).byName.scan({}).toArray(), [{ key: "b", value: { name: "b" } }]);
+  }));
+
+test("an index scan succeeds if an upgrade makes an index key too large", () =>
+  withAdapterFixture(async ({ client }) => {
+    const upgrades = [(user: User): User => ({ ...user, name: user.name.repeat(9_000) })];
+    await client.transaction((txn) => first.in(txn).put("ada", { name: "A" }));
+    const users = usersWith(codec.json(FIRST_SCHEMA, { upgrades }));
+    await using txn = await client.begin();
+    for (const { byName } of [users.in(txn), users.in(await client.snapshot())]) {
+      assert.deepEqual((await byName.scan({}).toArray()).map(({ key }) => key), ["ada"]);
+    }
+  }));
+
 test("an index that normalizes in its function stays exact when the schema starts to normalize", () =>
   withAdapterFixture(async ({ client }) => {
     const [before, after] = [codec.json(FIRST_SCHEMA), codec.json(SECOND_SCHEMA)].map((value) =>

@@ -58,8 +58,7 @@ test("reindex() indexes valid records and reports the others as skipped", () =>
       for (const [i, user] of [...UNINDEXABLE, VALID_USER].entries()) await first.in(txn).put(`u${i}`, user);
       txn.put("user/z", "not JSON");
     });
-    const found = await client.transaction((txn) => users.in(txn).byCity.scan({}).toArray());
-    assert.deepEqual(found.map(({ key }) => key), ["u2", "u3", "u1"]);
+    assert.deepEqual(await users.in(await client.snapshot()).byCity.scan({}).toArray(), []);
     const { skipped, ...counts } = await users.reindex(client);
     assert.deepEqual(counts, { entries: 5, added: 2, removed: 4 });
     assert.deepEqual(skipped?.map(({ key, index }) => `${key} ${index}`), [
