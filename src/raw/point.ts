@@ -107,12 +107,17 @@ export interface SwapRequest {
   readonly command?: Descriptors["RawCompareAndSwap"] | undefined;
 }
 
+export interface SwapResponse {
+  readonly isSwapped: boolean;
+  readonly previous: Uint8Array | undefined;
+}
+
 /** Sends RawCompareAndSwap and returns the previous value. */
 export async function compareAndSwap(
   scope: RawScope,
   { key, expect, value, ttl, command = COMMANDS.RawCompareAndSwap }: SwapRequest,
   operation: Operation,
-): Promise<{ readonly isSwapped: boolean; readonly previous: Uint8Array | undefined }> {
+): Promise<SwapResponse> {
   const { routing } = scope.session;
   const request = routing.sender.request(command, {
     key,
@@ -145,25 +150,19 @@ export async function updateValue(
   { key, ttl, change }: UpdateRequest,
   operation: Operation,
 ): Promise<Uint8Array | undefined> {
-  let current = await getValue(scope, key, operation);
   // Closing the client must also abort a callback that never settles.
   const deadline = operation.deadline.withSignal(scope.session.closing);
-  for (let failures = 0;; failures++) {
-    // Pass a copy: the callback may mutate it, and `current` is the expected value of the swap.
-    const pendingValue = change(current === undefined ? undefined : copyBytes(current));
-    const value = await deadline.race(pendingValue, "run the update callback");
-    if (value === undefined) return current;
+  let value: Uint8Array | undefined;
+  const swap = async (expect: Uint8Array | undefined): Promise<SwapResponse | undefined> => {
+    // Pass a copy: the callback may mutate it.
+    value = await deadline.race(change(expect && copyBytes(expect)), "run the update callback");
+    if (value === undefined) return undefined;
     assertEntrySize(scope, key, value);
     // Throws `undetermined` if the response is lost, because a retry could apply the change twice.
-    const { isSwapped, previous } = await compareAndSwap(
-      scope,
-      { key, expect: current, value, ttl },
-      operation,
-    );
-    if (isSwapped) return value;
-    current = previous;
-    await backOff(scope, failures, operation);
-  }
+    return await compareAndSwap(scope, { key, expect, value, ttl }, operation);
+  };
+  const previous = await runSwapLoop(scope, { key, swap }, operation);
+  return value ?? previous;
 }
 
 /** Resets a key's TTL. Returns whether the key exists. */
@@ -172,36 +171,63 @@ export async function touchValue(
   { key, ttl }: { readonly key: Uint8Array; readonly ttl: bigint },
   operation: Operation,
 ): Promise<boolean> {
-  let current = await getValue(scope, key, operation);
-  for (let failures = 0; current !== undefined; failures++) {
-    const swap = { key, expect: current, value: current, ttl, command: IDEMPOTENT_SWAP };
-    const { isSwapped, previous } = await compareAndSwap(scope, swap, operation);
-    if (isSwapped) return true;
-    current = previous;
-    await backOff(scope, failures, operation);
+  // Swapping a value for itself is idempotent.
+  const swap = async (value: Uint8Array | undefined): Promise<SwapResponse | undefined> =>
+    value &&
+    await compareAndSwap(scope, { key, expect: value, value, ttl, command: RETRIED_SWAP }, operation);
+  return await runSwapLoop(scope, { key, swap }, operation) !== undefined;
+}
+
+export interface SwapLoop {
+  readonly key: Uint8Array;
+  /** Tries to replace the current value. Returning undefined ends the loop without a swap. */
+  readonly swap: (current: Uint8Array | undefined) => Promise<SwapResponse | undefined>;
+}
+
+/**
+ * Calls `swap` until it succeeds, and returns the value that the last call received. Each round reads the key,
+ * because a value from before the backoff is probably stale. A lost swap is first retried with the value that
+ * it returned, which puts it one round trip ahead of the winner's next read-modify-write.
+ */
+export async function runSwapLoop(
+  scope: RawScope,
+  { key, swap }: SwapLoop,
+  operation: Operation,
+): Promise<Uint8Array | undefined> {
+  const { deadline, environment: { random } } = operation;
+  for (let backoffMs = 0;;) {
+    const startMs = deadline.elapsedMs();
+    let current = await getValue(scope, key, operation);
+    for (let swaps = 0; swaps < SWAPS_PER_ROUND; swaps++) {
+      const response = await swap(current);
+      if (response === undefined || response.isSwapped) return current;
+      current = response.previous;
+    }
+    // Swaps of one key queue in the store, so the duration of a round reflects the number of writers. Unbounded
+    // doubling would starve the writers that have lost most often. The deadline's share leaves time for retries.
+    const roundMs = 1 + deadline.elapsedMs() - startMs;
+    backoffMs = Math.min(
+      2 * Math.max(backoffMs, roundMs),
+      MAX_BACKOFF_ROUNDS * roundMs,
+      deadline.remainingMs() / 4 + roundMs,
+      MAX_BACKOFF_MS,
+    );
+    await deadline.withSignal(scope.session.closing).sleep(
+      random.next() * backoffMs,
+      "update the value: every attempt conflicted with a concurrent write",
+    );
   }
-  return false;
 }
 
-/** The first retries skip backoff: a failed swap means that another writer made progress. */
-async function backOff(
-  { session }: RawScope,
-  failures: number,
-  { deadline, environment }: Operation,
-): Promise<void> {
-  if (failures < RETRIES_WITHOUT_BACKOFF) return;
-  const maxMs = Math.min(MAX_BACKOFF_MS, 2 ** (failures - RETRIES_WITHOUT_BACKOFF + 1));
-  const backoffMs = environment.random.next() * maxMs;
-  await deadline.withSignal(session.closing).sleep(
-    backoffMs,
-    "update the value: every attempt conflicted with a concurrent write",
-  );
-}
-
-// Swapping a value for itself is idempotent.
-const IDEMPOTENT_SWAP = { ...COMMANDS.RawCompareAndSwap, isIdempotent: true };
-const RETRIES_WITHOUT_BACKOFF = 3;
-const MAX_BACKOFF_MS = 64;
+/** A swap that is resent after a lost response. The caller must interpret a failure of the resent swap. */
+export const RETRIED_SWAP: Descriptors["RawCompareAndSwap"] = {
+  ...COMMANDS.RawCompareAndSwap,
+  isIdempotent: true,
+  maySeeOwnWrite: () => false,
+};
+const SWAPS_PER_ROUND = 2;
+const MAX_BACKOFF_ROUNDS = 16;
+const MAX_BACKOFF_MS = 5_000;
 
 // Request body templates. Spreading them avoids V8 pretenuring, and is faster than `{ ...NO_PRETENURE }`
 // because the object shape is already complete.
