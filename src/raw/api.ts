@@ -59,8 +59,9 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * it is sent.
    *
    * With a schema codec, this and the other writes by key read the stored value first, and reject with a
-   * `DecodeError` if it has a newer version. In an atomic view, `put()`, `batchPut()` and `load()` then use one
-   * compare-and-swap per key, so the check also holds against concurrent writers.
+   * `DecodeError` if it has a newer version. In an atomic view, `put()` then uses compare-and-swap, so its
+   * check also holds against concurrent writers. It is `undetermined` if a response is lost and another write
+   * changes the key before the retry.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void>;
 

@@ -29,7 +29,6 @@ export interface LoadJob<T, E extends EncodedEntry> {
   /** Throws if the entry is invalid. */
   readonly encode: (entry: T) => E;
   /** Writes a batch. The next batch is read concurrently. */
-  readonly batchEntries?: number | undefined;
   readonly write: (entries: readonly E[]) => Promise<void>;
   readonly onProgress: ((progress: LoadProgress) => void) | undefined;
   /** Aborts the load, even while it waits for the source. */
@@ -113,7 +112,7 @@ class Loader<T, E extends EncodedEntry> {
   }
 
   get #isFull(): boolean {
-    return this.#bytes >= BATCH_BYTES || this.#entries.length >= (this.#job.batchEntries ?? BATCH_ENTRIES);
+    return this.#bytes >= BATCH_BYTES || this.#entries.length >= BATCH_ENTRIES;
   }
 
   /** Flushes a partial batch instead of waiting for a slow source to fill it. */

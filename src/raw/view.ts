@@ -33,7 +33,7 @@ import { computeChecksum, deleteRange, type RawChecksum } from "./range.ts";
 import { ViewEncoder } from "./encode.ts";
 import { type RawScope, runCall } from "./scope.ts";
 import { RawSource, scanRanges } from "./source.ts";
-import { checkVersions, putAllVersioned, putVersioned, type VersionedView } from "./versioned_writes.ts";
+import { checkVersions, putVersioned, type VersionedView } from "./versioned_writes.ts";
 
 /** The methods shared by non-atomic and atomic views, documented in `api.ts`. */
 export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
@@ -108,8 +108,6 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
             options: { timeoutMs, signal },
             work: (operation) => this.#putAll(scope, batch, operation),
           }),
-        // One compare-and-swap per entry is too slow for a full batch to fit in `timeoutMs`.
-        batchEntries: this.#versioned?.isAtomic ? 256 : undefined,
         onProgress,
         signal: anySignal(anySignal(scope.defaults.signal, signal), session.closing),
       });
@@ -179,9 +177,11 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     });
   }
 
-  #putAll(scope: RawScope, entries: readonly RawBatchEntry[], operation: Operation): Promise<void> {
-    if (!this.#versioned) return putValues(scope, entries, operation);
-    return putAllVersioned({ ...this.#versioned, ...scope }, entries, operation);
+  async #putAll(scope: RawScope, entries: readonly RawBatchEntry[], operation: Operation): Promise<void> {
+    if (this.#versioned) {
+      await checkVersions({ ...this.#versioned, ...scope }, entries.map(({ key }) => key), operation);
+    }
+    await putValues(scope, entries, operation);
   }
 
   #batchScan(

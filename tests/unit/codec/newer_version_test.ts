@@ -175,13 +175,13 @@ test("a collection without indexes checks schema versions in one request, and sk
     assert.deepEqual(requests, [2, 1]);
   }));
 
-test("put(), batchPut() and load() on an atomic raw view do not overwrite a newer schema version written concurrently", async () => {
-  let race: (() => Promise<void>) | undefined;
+test("put() on an atomic raw view does not overwrite a newer schema version written concurrently", async () => {
+  let isRacing = false;
   await using cluster = await Playground.start();
   await using other = await connect(cluster);
   await using client = await connect(cluster, {
     interceptors: [async (call, next) => {
-      if (call.method === "RawCompareAndSwap") await race?.();
+      if (isRacing && call.method === "RawCompareAndSwap") await newer.put("a", ADA);
       return await next(call);
     }],
   });
@@ -190,17 +190,10 @@ test("put(), batchPut() and load() on an atomic raw view do not overwrite a newe
   await atomic.put("u/a", "{");
   await older.put("a", ADA);
   assert.deepEqual(await older.get("a"), ADA);
-  const writes = [
-    () => older.put("a", ADA),
-    () => older.batchPut([["a", ADA]]),
-    () => older.load([["a", ADA]]),
-  ];
-  for (const write of writes) {
-    await atomic.delete("u/a");
-    race = () => newer.put("a", ADA);
-    await assert.rejects(write, { name: "DecodeError", key: codec.utf8.encode("u/a") });
-    assert.deepEqual(await newer.get("a"), { ...ADA, role: "member" });
-  }
+  await atomic.delete("u/a");
+  isRacing = true;
+  await assert.rejects(older.put("a", ADA), { name: "DecodeError", key: codec.utf8.encode("u/a") });
+  assert.deepEqual(await newer.get("a"), { ...ADA, role: "member" });
 });
 
 test("an undecodable value can be replaced or deleted if no schema codec could have written it", () =>
@@ -249,18 +242,34 @@ test("put() on an atomic raw view is not applied twice after a lost response", a
   assert.deepEqual([outcome, await users.get("a")], ["undetermined", renamed]);
 });
 
-test("load() on an atomic raw view with a schema applies its timeout to batches of 256 entries", async () => {
-  await using cluster = await Playground.start();
-  await using client = await connect(cluster);
-  const totals: number[] = [];
-  const entries = Array.from({ length: 257 }, (_, i) => [`${i}`, ADA] as const);
-  await client.raw.atomic().sub("u/", V1_CODECS).load(entries, {
-    onProgress: (done) => totals.push(done.entries),
+for (const isExecuted of [false, true]) {
+  test(`put() on an atomic raw view succeeds after a lost response (executed: ${isExecuted})`, async () => {
+    await using cluster = await Playground.start();
+    await using client = await connect(cluster);
+    const users = client.raw.atomic().sub("u/", V1_CODECS);
+    for (const name of ["new", "changed", "changed"]) {
+      cluster.faults.add({ method: "RawCompareAndSwap", times: 2 }, fault.resetConnection({ isExecuted }));
+      await users.put("a", { name });
+      assert.deepEqual(await users.get("a"), { name });
+    }
   });
-  assert.deepEqual(totals, [256, 257]);
+}
+
+test("batchPut() and load() on an atomic raw view with a schema read and write in batches", async () => {
+  await using cluster = await Playground.start();
+  const methods: string[] = [];
+  await using client = await connect(cluster, {
+    observe: (event) =>
+      void (event.type === "rpc" && /^Raw/.test(event.method) && methods.push(event.method)),
+  });
+  const users = client.raw.atomic().sub("u/", V1_CODECS);
+  const entries = Array.from({ length: 300 }, (_, i) => [`${i}`, ADA] as const);
+  await users.batchPut(entries);
+  await users.load(entries);
+  assert.deepEqual(methods, ["RawBatchGet", "RawBatchPut", "RawBatchGet", "RawBatchPut"]);
 });
 
-test("an atomic put() that has lost its swaps hands over to the latest put of its client", async () => {
+test("concurrent atomic puts of one client share their swaps, and the last one wins", async () => {
   await using cluster = await Playground.start();
   await using other = await connect(cluster);
   let swaps = 0;
@@ -281,7 +290,7 @@ test("a queued atomic put() is unaffected by the failure or cancellation of the 
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const users = client.raw.atomic().sub("u/", V1_CODECS);
-  cluster.faults.add({ method: "RawCompareAndSwap", times: 2 }, fault.resetConnection({ isExecuted: false }));
+  cluster.faults.add({ method: "RawCompareAndSwap", times: 2 }, fault.undeterminedResult());
   const controller = new AbortController();
   const puts = ["a", "b", "c", "d", "e"].map((name) =>
     users.put("a", { name }, { signal: name === "c" ? controller.signal : undefined })
