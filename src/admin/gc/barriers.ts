@@ -182,7 +182,7 @@ export class GcBarriers {
    * others.
    */
   async #write(barrier: Barrier, operation: Operation): Promise<void> {
-    const { gc: { client }, environment: { clock } } = this.#options;
+    const { gc: { calls }, environment: { clock } } = this.#options;
     const call = { operation, deadline: operation.deadline };
     while (barrier.refs.size > 0) {
       const target = [...barrier.refs].reduce<Pick<BarrierRef, "ts" | "ttlMs">>(
@@ -194,7 +194,7 @@ export class GcBarriers {
       barrier.needsUpdate = false;
       try {
         for (const { name, scope } of this.#pdRecordsOf(barrier)) {
-          await client.setBarrier({ name, ...target }, scope, call);
+          await calls.setBarrier({ name, ...target }, scope, call);
         }
         barrier.stored = { ...target, writtenAt };
         return this.#scheduleRenewal(barrier, renewalIntervalMs(target.ttlMs));
@@ -212,7 +212,7 @@ export class GcBarriers {
   async #delete(barrier: Barrier, operation: Operation): Promise<void> {
     barrier.stored = undefined;
     for (const { name, scope } of this.#pdRecordsOf(barrier)) {
-      await this.#options.gc.client.deleteBarrier(name, scope, { operation, deadline: operation.deadline });
+      await this.#options.gc.calls.deleteBarrier(name, scope, { operation, deadline: operation.deadline });
     }
     barrier.needsUpdate = false;
   }

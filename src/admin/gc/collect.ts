@@ -110,7 +110,7 @@ export async function collectGarbage(
   options: GcOptions = {},
 ): Promise<GcResult> {
   const { waitMs, concurrency = session.routing.concurrency, onProgress } = GC_OPTIONS_SCHEMA.ofCall(options);
-  const { client, scope } = gc;
+  const { calls, scope } = gc;
   checkGcTarget(gcTarget);
   const start = longCallOptions(session, { name: "gc", options, defaults });
   return await runOperation(session, start, async (operation) => {
@@ -119,14 +119,14 @@ export async function collectGarbage(
       runPdSubOperation(operation, session.settings.timeoutMs, work);
     // PD does not validate the target, and a future safe point would invalidate new transactions.
     if (typeof gcTarget === "bigint") await clock.assertPast(gcTarget, operation, ACTION_TEXT);
-    const state = await callPd((call) => client.stateForGcRun(scope, call));
+    const state = await callPd((call) => calls.stateForGcRun(scope, call));
     const target = typeof gcTarget === "bigint" ? gcTarget : maxTimestamp(
       subtractMs(await session.oracle.timestamp(operation), gcTarget.keepMs),
       state.txnSafePoint,
     );
     assertMonotonic(target, state.txnSafePoint);
     await callPd((call) => barriers.flush(call.operation));
-    const clusterState = await callPd((call) => client.statesOrEmpty(call));
+    const clusterState = await callPd((call) => calls.statesOrEmpty(call));
     await clearExpiredBarriers(
       gc,
       { scoped: state.expiredBarriers ?? [], global: clusterState.expiredBarriers ?? [] },
@@ -136,7 +136,7 @@ export async function collectGarbage(
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
     const advanceScope = { ...scope, allowsStaleTarget: typeof gcTarget !== "bigint" || limit.ts < target };
     const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
-      client.advanceTxnSafePoint(limit.ts, advanceScope, call)
+      calls.advanceTxnSafePoint(limit.ts, advanceScope, call)
     );
     let locks = 0, regions = 0;
     const reportProgress = (step: GcProgress["step"]): void =>
@@ -144,7 +144,7 @@ export async function collectGarbage(
     if (safePoint > state.gcSafePoint) {
       reportProgress("wait");
       do await deadline.sleep(waitMs, ACTION_TEXT); while (
-        await callPd((call) => client.restoreTxnSafePoint(safePoint, scope, call))
+        await callPd((call) => calls.restoreTxnSafePoint(safePoint, scope, call))
       );
       reportProgress("locks");
       // Exclude the safe point itself: a transaction with that startTs is still valid, and is often the one
@@ -172,7 +172,7 @@ export async function collectGarbage(
       } finally {
         scanner.close();
       }
-      await callPd((call) => client.advanceGcSafePoint(safePoint, scope, call));
+      await callPd((call) => calls.advanceGcSafePoint(safePoint, scope, call));
     }
     reportProgress("done");
     return attachToJsonDeep({ safePoint, blocker, locks, regions });
@@ -227,7 +227,7 @@ export interface ExpiredBarriers {
  * permanently.
  */
 async function clearExpiredBarriers(
-  { client, scope: clientScope }: ScopedGcClient,
+  { calls, scope: clientScope }: ScopedGcClient,
   { scoped, global }: ExpiredBarriers,
   callPd: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
 ): Promise<void> {
@@ -238,11 +238,11 @@ async function clearExpiredBarriers(
   for (let offset = 0; offset < excessBarriers.length; offset += DELETE_CONCURRENCY) {
     const results = await Promise.allSettled(
       excessBarriers.slice(offset, offset + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
-        const deleted = await callPd((call) => client.deleteBarrier(name, scope, call));
+        const deleted = await callPd((call) => calls.deleteBarrier(name, scope, call));
         // The owner may have renewed the barrier since it was listed. PD has no conditional delete, so
         // restore it.
         if (deleted !== undefined && deleted.ttlMs > 0) {
-          await callPd((call) => client.setBarrier(deleted, scope, call));
+          await callPd((call) => calls.setBarrier(deleted, scope, call));
         }
       }),
     );

@@ -14,7 +14,7 @@ export type SafePointQuery = (operation: Operation) => Promise<Timestamp>;
  * callers.
  */
 export function createSafePointQuery(
-  { gc: { client, scope }, closing, environment, observe }: GcBarriersOptions,
+  { gc: { calls, scope }, closing, environment, observe }: GcBarriersOptions,
 ): SafePointQuery {
   const { clock } = environment;
   /**
@@ -33,7 +33,7 @@ export function createSafePointQuery(
     nextRequest = undefined;
     sentAt = clock.now();
     const operation = new Operation("gc.safePoint", { deadline, environment, observer: observe });
-    return await client.effectiveGcSafePoint(scope, { operation, deadline });
+    return await calls.effectiveGcSafePoint(scope, { operation, deadline });
   };
 
   return ({ deadline }) => {

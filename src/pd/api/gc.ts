@@ -88,12 +88,13 @@ interface StateScope extends GcScope {
 }
 
 export interface ScopedGcClient {
-  readonly client: GcClient;
+  /** Earlier releases exposed this name through `Pd.gcSteps`. */
+  readonly calls: GcClient;
   readonly scope: GcScope;
 }
 
 export function createScopedGcClient(conn: PdConnection, { keyspaceId }: GcScope): ScopedGcClient {
-  return { client: new GcClient(conn), scope: { keyspaceId } };
+  return { calls: new GcClient(conn), scope: { keyspaceId } };
 }
 
 export class GcClient {

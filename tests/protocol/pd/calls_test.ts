@@ -413,7 +413,7 @@ test("internal members of Pd that earlier releases exposed still work", async ()
   const call = { operation, deadline: operation.deadline };
   const ts = await pd.timestampWithin(operation);
   assert.equal(pd.time.last, ts);
-  await pd.gcSteps.client.advanceTxnSafePoint(ts, pd.gcSteps.scope, call);
+  await pd.gcSteps.calls.advanceTxnSafePoint(ts, pd.gcSteps.scope, call);
   assert.equal((await pd.txnSafePointWithin(operation)).ts, ts);
   assert.deepEqual(await pd.meta().stores(call), await pd.stores());
   pd.createBudgets().close(new Error("closed"));
