@@ -206,7 +206,10 @@ async function prewriteBatch(
       if (pastUncertainty !== undefined && !earlierAttemptCannotCommit) {
         operation.markUndetermined(pastUncertainty);
       }
-      if (failure !== undefined) throw failure;
+      if (failure !== undefined) {
+        if (await replaceConstraintCheck(state, { batch, failure }, operation)) continue;
+        throw failure;
+      }
       if (assertion !== undefined) state.assertionError ??= assertion;
       const [blocker] = blockingLocks;
       if (blocker === undefined) return undefined;
@@ -252,6 +255,25 @@ async function prewriteBatch(
       state.blockedBatches--;
     }
   }
+}
+
+/**
+ * DO_CONSTRAINT_CHECK fails on any record after startTs, even another transaction's rollback record. After
+ * pre-locks, only a record after readTs is a conflict. For an earlier one, this locks the key at readTs and
+ * returns true, so that the batch is resent with DO_PESSIMISTIC_CHECK.
+ */
+async function replaceConstraintCheck(
+  { options: { lockInserts, txn, readTs = txn.startTs } }: CommitState,
+  { batch, failure }: { readonly batch: PrewriteBatch; readonly failure: TikvError },
+  operation: Operation,
+): Promise<boolean> {
+  if (batch.isRejected !== true || !(failure instanceof WriteConflictError)) return false;
+  if (failure.conflictCommitTs <= txn.startTs || failure.conflictCommitTs > readTs) return false;
+  const mutation = batch.mutations.find(({ key }) => equalBytes(key, failure.key));
+  if (lockInserts === undefined || mutation?.check !== "constraint") return false;
+  await lockInserts([mutation.key], operation);
+  mutation.check = "lock";
+  return true;
 }
 
 async function sendPrewrite(

@@ -222,7 +222,7 @@ export interface CommitMutation {
   value?: Uint8Array | undefined;
   readonly assertion: "none" | "exists" | "not-exists";
   /** The prewrite's `pessimistic_actions` entry: verify the pessimistic lock, check constraints, or skip. */
-  readonly check: "none" | "lock" | "constraint";
+  check: "none" | "lock" | "constraint";
 }
 
 /** The buffered state of a key at commit. */

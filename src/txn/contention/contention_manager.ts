@@ -275,8 +275,8 @@ export class ContentionManager implements AttemptHooks {
     }
     if (settings.isPessimistic || this.#locksAllKeys) return;
     // A blind put to a key that was not pre-locked rarely conflicts. Prewrite it with DO_CONSTRAINT_CHECK
-    // instead of locking it, which saves an RPC while the hot keys are locked. This is safe: TiKV rejects any
-    // write after startTs, whereas a pessimistic lock would reject only writes after the later readTs.
+    // instead of locking it, which saves an RPC while the hot keys are locked. This check is stricter than a
+    // lock; see `replaceConstraintCheck()`.
     for (const [key, access] of keys) {
       if (access.endsWith("write") && !locks.heldLock(key) && buffer.get(key)?.kind === "value") {
         buffer.updateFlags(key, ["need-constraint-check"]);

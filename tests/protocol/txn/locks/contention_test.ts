@@ -210,6 +210,41 @@ for (const conflict of ["written", "locked"] as const) {
     }));
 }
 
+for (const lazy of [false, true]) {
+  for (const record of ["rollback", "put"] as const) {
+    test(`a ${record} between startTs and readTs is no write conflict for ${lazy ? "a lazy insert" : "a blind put"}`, async () => {
+      await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
+      const other = await fixture.open();
+      const holder = await fixture.run(other.begin({ mode: "pessimistic" }));
+      // Writes "z" after the retry's startTs, and then releases the key that the retry is waiting for.
+      const release = async (): Promise<void> => {
+        await fixture.sleep(500);
+        const writer = await other.begin({ commit: "2pc", acceptsCommitTs: () => record === "put" });
+        writer.put("z", "theirs");
+        await writer.commit().catch(() => {});
+        await fixture.sleep(100);
+        await holder.rollback();
+      };
+      let runs = 0;
+      const outcome = await fixture.run(
+        fixture.client.transaction(async (txn) => {
+          await txn.sub("", CODECS).increment("hot");
+          if (lazy) txn.insert("z", "mine", { lazy });
+          else txn.put("z", "mine");
+          if (++runs > 1) return;
+          await increment(other);
+          await holder.lock(["hot"]);
+          void release();
+        }).then(() => "committed", (error: TikvError) => error.kind),
+      );
+      await fixture.run(fixture.sleep(100));
+      const expected = lazy && record === "put" ? ["key-exists", "theirs"] : ["committed", "mine"];
+      assert.deepEqual([runs, outcome, await fixture.valueOf("z")], [2, ...expected]);
+      assert.deepEqual(await fixture.lockedKeys(), []);
+    });
+  }
+}
+
 test("inserting an existing pre-locked key fails the commit, even if the key is then deleted", () =>
   withHotKey(async (fixture) => {
     for (const isDeleted of [false, true]) {
