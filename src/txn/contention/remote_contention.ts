@@ -75,6 +75,7 @@ export class RemoteContention {
 }
 
 const MAX_UNCONTENDED_LOCKS = 3;
-const MARK_TTL_MS = 2_000;
+/** Exceeds one round of a long lock queue, since a client renews a mark only when it has the lock. */
+const MARK_TTL_MS = 10_000;
 const MAX_KEYS = 4_096;
 const MAX_LOCAL_TXNS = 4_096;

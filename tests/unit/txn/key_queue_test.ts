@@ -133,7 +133,7 @@ test("a permit that is not released expires", async () => {
   next.release();
 });
 
-test("a key is no longer marked as remotely contended after three uncontended locks or 2 s", async () => {
+test("a key is no longer marked as remotely contended after three uncontended locks or 10 s", async () => {
   const { clock, queue } = setUp();
   const [a, b] = [utf8Encode("a"), utf8Encode("b")];
   for (const key of [a, b]) queue.remote.add(key);
@@ -143,6 +143,6 @@ test("a key is no longer marked as remotely contended after three uncontended lo
     false,
   ]);
   assert.equal(queue.remote.has(b), true);
-  await clock.advance(2_000);
+  await clock.advance(10_000);
   assert.deepEqual([queue.remote.has(b), queue.isIdle], [false, true]);
 });
