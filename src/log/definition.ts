@@ -9,7 +9,7 @@ import { type ByteKeys, ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { anySignal } from "../observe/lifecycle.ts";
-import { POSITION_OPTION } from "./layout.ts";
+import { type LogLayout, POSITION_OPTION } from "./layout.ts";
 import { followLog, readLog, type StoredLog, trimLog } from "./reader.ts";
 import type {
   Log,
@@ -28,7 +28,10 @@ import { LogWriters } from "./writer.ts";
  */
 export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log<V> {
   const { prefix, windowMs } = DEFINITION_SCHEMA.read("the options of the log", options);
-  const layout = { coding: subCoding<ByteKeys, V>(ROOT_CODING, prefix, { value: options.value }), windowMs };
+  const layout: LogLayout<V> = {
+    coding: subCoding<ByteKeys, V>(ROOT_CODING, prefix, { value: options.value }),
+    windowMs,
+  };
   const writers = new LogWriters(layout);
   const resolveLog = (client: LogClient, within: Uint8Array): StoredLog<V> => {
     if (typeof client?.snapshot !== "function") {
