@@ -4,6 +4,7 @@ import { type Clock, systemClock } from "../async/time/clock.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { ALL_KEYS, contains, keyAfter, type KeyRange } from "../bytes/key_range.ts";
+import { ROOT_CODING } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { Schema } from "../config/schema.ts";
 import {
@@ -46,13 +47,11 @@ export class ExpiringSource implements ByteSource {
   readonly #entries: ReaderLike;
   readonly #index: () => ReaderLike;
   readonly #ts: Timestamp;
-  readonly #coding: AnyExpiringLayout["coding"];
 
-  constructor(root: ReaderLike, ts: Timestamp, { prefix, indexPrefix, coding }: AnyExpiringLayout) {
+  constructor(root: ReaderLike, ts: Timestamp, { prefix, indexPrefix }: AnyExpiringLayout) {
     this.#entries = root.sub(prefix, BYTES);
     this.#index = () => root.sub(indexPrefix, BYTES);
     this.#ts = ts;
-    this.#coding = coding;
   }
 
   /** The time against which expiry is checked: the read timestamp, or the local clock at `"latest"`. */
@@ -68,7 +67,7 @@ export class ExpiringSource implements ByteSource {
     const stored = await this.#entries.get(key, options);
     // Some stores return an empty value for a missing key. A real entry always has a header.
     if (stored === undefined || stored.length === 0) return undefined;
-    const entry = this.#decode(key, stored);
+    const entry = decodeEntry(this.#entries, { key, value: stored });
     return entry.expiresAtMs > this.nowMs ? entry : undefined;
   }
 
@@ -80,7 +79,7 @@ export class ExpiringSource implements ByteSource {
     const liveEntries = new KeyMap<ExpiringValue>();
     const { nowMs } = this;
     for (const [key, stored] of await this.#entries.batchGet(Array.from(keys, encode), options)) {
-      const entry = this.#decode(key, stored);
+      const entry = decodeEntry(this.#entries, { key, value: stored });
       if (entry.expiresAtMs > nowMs) liveEntries.set(key, entry);
     }
     return liveEntries;
@@ -94,14 +93,6 @@ export class ExpiringSource implements ByteSource {
     return countLive(this.#entries, this.#index(), { range, nowMs: this.nowMs, options });
   }
 
-  #decode(key: Uint8Array, value: Uint8Array): ExpiringValue {
-    try {
-      return decodeExpiring(value);
-    } catch (error) {
-      throw this.#coding.under(prefixOfView(this.#entries)).decodeError(error, { key, value });
-    }
-  }
-
   async *#livePages(scan: ScanRequest): Pages {
     const { nowMs } = this;
     let remaining = scan.limit;
@@ -109,7 +100,7 @@ export class ExpiringSource implements ByteSource {
     for await (const page of this.#storedPages(scan)) {
       const liveEntries: Entry[] = [];
       for (const { key, value: stored } of page) {
-        const { value, expiresAtMs } = this.#decode(key, stored);
+        const { value, expiresAtMs } = decodeEntry(this.#entries, { key, value: stored });
         if (expiresAtMs <= nowMs) continue;
         liveEntries.push({ key, value });
         if (--remaining === 0) break;
@@ -135,6 +126,15 @@ export class ExpiringSource implements ByteSource {
     if (count === scan.limit) {
       yield* this.#entries.scan(range, { ...options, limit: Infinity, after: lastKey }).pages();
     }
+  }
+}
+
+/** Parses the expiry header of an entry that was read through `view`. An error reports the full key. */
+function decodeEntry(view: object, entry: Entry): ExpiringValue {
+  try {
+    return decodeExpiring(entry.value);
+  } catch (error) {
+    throw ROOT_CODING.under(prefixOfView(view)).decodeError(error, entry);
   }
 }
 
@@ -184,7 +184,7 @@ async function filterExpired(
   const expired = new KeySet();
   for (let offset = 0; offset < keys.length; offset += PAGE_KEYS) {
     for (const [key, value] of await entries.batchGet(keys.slice(offset, offset + PAGE_KEYS), options)) {
-      if (decodeExpiring(value).expiresAtMs <= nowMs) expired.add(key);
+      if (decodeEntry(entries, { key, value }).expiresAtMs <= nowMs) expired.add(key);
     }
   }
   return expired;

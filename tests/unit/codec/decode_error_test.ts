@@ -87,6 +87,13 @@ test("every read of an undecodable expiring entry reports its full key", async (
   const error = { name: "DecodeError", message: /expiry header/, key: codec.utf8.encode("p/a") };
   await assert.rejects(expiringCodes.get(client, "a"), error);
   await assert.rejects(expiringCodes.in(await client.snapshot()).scan({}).toArray(), error);
+  // A large range is counted through the expiry index.
+  await client.transaction((txn) => {
+    for (let i = 0; i < 300; i++) expiringCodes.in(txn).put(`${i}`, "x");
+    expiringCodes.in(txn).put("a", "x", { expiresAtMs: 1 });
+    txn.put("p/a", "no header");
+  });
+  await assert.rejects(expiringCodes.in(await client.snapshot()).count({}), error);
 });
 
 test("every raw read of an undecodable value reports its full key, with the parser's error as the cause for JSON", async () => {
