@@ -94,6 +94,8 @@ export class Tso {
    * timestamps may briefly lag behind.
    */
   #lastAllocator = "";
+  /** The server of the last response, whose stream may have closed since. */
+  #lastAddress = "";
   #openedStreams = 0;
   #isClosed = false;
 
@@ -121,8 +123,7 @@ export class Tso {
       attributes,
       work: async (span) => {
         const timestamp = await this.#wait(deadline, operation);
-        const address = this.#stream?.route.address;
-        if (address !== undefined) span.setAttributes(serverAttributes(address));
+        span.setAttributes(serverAttributes(this.#lastAddress));
         return timestamp;
       },
     });
@@ -288,6 +289,7 @@ export class Tso {
       return this.#onRegression(batch, stream, protocolError(stream, detail));
     }
     this.#lastAllocator = allocatorOf(stream);
+    this.#lastAddress = stream.route.address;
     if (stream.route.service !== undefined) this.#source.onResponse(response.groupId);
     batch.timer.cancel();
     this.#batches.shift();
