@@ -102,7 +102,8 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
     // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.refreshIfStale(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
-    return createCoreLayers(pd, { ...options, running, transport, keyspace });
+    const ownsTransport = transport !== options.transport;
+    return createCoreLayers(pd, { ...options, running, transport, ownsTransport, keyspace });
   } catch (error) {
     await pd.close();
     throw error;
@@ -162,12 +163,13 @@ interface StoreLayers {
 /** The options of a client once its transport is open and its keyspace is loaded. */
 interface ConnectedOptions extends CoreOptions {
   readonly transport: CachingTransport;
+  readonly ownsTransport: boolean;
   readonly running: InFlightCalls;
   readonly keyspace: KeyspaceIdentity | undefined;
 }
 
 function createStoreLayers(
-  { settings, transport, running: { idleDetector } }: ConnectedOptions,
+  { settings, transport, ownsTransport, running: { idleDetector } }: ConnectedOptions,
   { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiCodecSelector },
 ): StoreLayers {
   const { environment, observe } = settings;
@@ -175,6 +177,8 @@ function createStoreLayers(
   const client = new StoreClient({
     idleDetector,
     transport,
+    // `close()` cancels unary calls by closing the transport.
+    startsUnary: ownsTransport && transport.isShortLived,
     environment,
     settings,
     observer: observe,

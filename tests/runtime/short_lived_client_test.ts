@@ -4,9 +4,9 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { connect } from "../../mod.ts";
+import { connect, type SpanLike } from "../../mod.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
-import { Playground } from "../../src/playground/mod.ts";
+import { fault, Playground } from "../../src/playground/mod.ts";
 import { type Dialer, streamTransport } from "../../src/rpc/edge/mod.ts";
 import { createStreamTransport } from "../../src/rpc/edge/transport.ts";
 import { socketDialer } from "../helpers/transports.ts";
@@ -124,3 +124,39 @@ test("a connection that stays idle after an early read acknowledges SETTINGS and
     await transport.close();
   }
 });
+
+test("the span of a timestamp from a one-shot TSO stream has PD's address", async () => {
+  await using cluster = await Playground.start(TXN);
+  const ports: unknown[] = [];
+  const startSpan = (name: string): SpanLike => ({
+    setAttribute: (key, value) => name === "Tso" && key === "server.port" && ports.push(value),
+    end: () => {},
+  });
+  await using client = await connect(cluster.pdAddresses, {
+    transport: streamTransport(socketDialer),
+    tracer: { startSpan, startActiveSpan: (name, _, work) => work(startSpan(name)) },
+  });
+  await client.pd.timestamp();
+  assert.deepEqual(ports, [Number(cluster.pdAddresses[0]?.split(":").at(-1))]);
+});
+
+for (const [method, kind] of [["RawGet", "closed"], ["RawPut", "undetermined"]] as const) {
+  test(`close() fails a first ${method} with ${kind} on a transport that the client does not own`, async () => {
+    await using cluster = await Playground.start({ ...TXN, dataMode: "raw" });
+    const transport = streamTransport(socketDialer)();
+    try {
+      const rule = cluster.faults.add({ method }, fault.dropResponse());
+      const timeouts = { timeoutMs: 600_000, attemptTimeoutMs: 600_000 };
+      const client = await connect(cluster.pdAddresses, { transport, ...timeouts });
+      let failure: unknown;
+      const call = method === "RawGet" ? client.raw.get("key") : client.raw.put("key", "value");
+      call.catch((error) => failure = error.kind);
+      await until(() => rule.hits > 0, "the store has the request");
+      await client.close({ timeoutMs: 0 });
+      await until(() => failure !== undefined, "the call has failed");
+      assert.equal(failure, kind);
+    } finally {
+      await transport.close();
+    }
+  });
+}

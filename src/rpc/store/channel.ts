@@ -22,7 +22,7 @@ import { AttemptRecord, type RequestTrace, type RpcEvent } from "../attempt_reco
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
-import type { CachingTransport } from "../metadata_cache.ts";
+import type { Transport } from "../transport.ts";
 import { HungRequests, type PendingRequest } from "./hung_requests.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
@@ -30,7 +30,9 @@ import type { Observer } from "../../observe/events.ts";
 import { type MeasuredResponse, readCostOf, serverTimeMsOf } from "../commands/exec_details.ts";
 
 export interface ChannelDeps extends Recorders {
-  readonly transport: CachingTransport;
+  readonly transport: Transport;
+  /** Whether the first sequential commands are unary calls, which leave no stream to close. */
+  readonly startsUnary?: boolean | undefined;
   readonly limits: BatchLimits;
   readonly maxRequestBytes: number;
   readonly onHealthFeedback: ((address: string, report: HealthFeedback) => void) | undefined;
@@ -280,7 +282,7 @@ export class StoreChannel implements StreamPoolOwner {
   #selectPool({ command, forwardedHost }: ChannelRequest, size: number): BatchStreamPool | undefined {
     const isSequentialStart = this.#pools.size + this.#unaryInFlight === 0 &&
       this.#unaryCalls < FIRST_UNARY_CALLS;
-    if (isSequentialStart && this.#deps.transport.isShortLived && command.path !== "") return undefined;
+    if (isSequentialStart && this.#deps.startsUnary && command.path !== "") return undefined;
     if (size <= MAX_SMALL_BYTES || command.path === "") {
       return forwardedHost === undefined
         ? this.#directPool ??= this.#getOrCreatePool("", undefined)

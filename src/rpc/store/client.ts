@@ -45,6 +45,8 @@ export interface StoreClientSettings extends BatchWaitSettings {
 
 export interface StoreClientOptions {
   readonly transport: Transport;
+  /** See {@linkcode ChannelDeps.startsUnary}. */
+  readonly startsUnary?: boolean | undefined;
   readonly environment: Environment;
   readonly settings: StoreClientSettings;
   readonly idleDetector?: IdleDetector | undefined;
@@ -111,6 +113,7 @@ export class StoreClient {
     this.#idleDetector?.onIdle(() => this.#suspend());
     this.#deps = {
       transport,
+      startsUnary: options.startsUnary,
       clock: environment.clock,
       limits: {
         poolSize: settings.connectionsPerStore,
