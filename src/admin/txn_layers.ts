@@ -17,7 +17,7 @@ import { KeyQueue } from "../txn/contention/key_queue.ts";
 import { Latches } from "../txn/commit/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
-import { SafePointCache } from "../txn/snapshot/safe_point.ts";
+import { SafePointCache, type SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import { SafeTsCache, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsDependencies } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
@@ -46,7 +46,7 @@ export interface TxnLayers extends TxnCoreLayers {
 
 /** Creates the shared components. `routing` must use transactional key encoding. */
 export function createTxnLayers(
-  { settings, pd, routing, stores, targets, closing, running, limiter, onUse }: {
+  { settings, pd, routing, stores, targets, closing, running, limiter, onUse, shared }: {
     readonly settings: Settings;
     readonly pd: PdService;
     readonly routing: Routing & { readonly regions: RegionCache };
@@ -56,6 +56,7 @@ export function createTxnLayers(
     readonly running: InFlightCalls;
     readonly limiter: BurstLimiter;
     readonly onUse: () => void;
+    readonly shared: SharedSafePoint;
   },
 ): TxnCoreLayers {
   const { environment, observe } = settings;
@@ -72,6 +73,8 @@ export function createTxnLayers(
   }, running.idleDetector);
   const safePoint = new SafePointCache({
     load: (operation) => pd.txnSafePoint(operation),
+    shared,
+    predatesClient: (ts) => ts < (clock.first ?? Infinity),
     background,
     environment,
     observe,

@@ -6,6 +6,7 @@ import type { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { runDetached } from "../async/context.ts";
 import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
+import { Canceler } from "../async/sync/canceler.ts";
 import { BurstLimiter } from "../async/time/time_slice.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
@@ -36,6 +37,7 @@ import type { CachingTransport } from "../rpc/metadata_cache.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { SharedServiceMode } from "../pd/microservices/service_mode.ts";
 import type { Settings } from "../config/settings.ts";
+import type { SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import { createKeyCodec, type KeyspaceIdentity, storeCodecSelector } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
@@ -110,7 +112,12 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   }
 }
 
-type SharedMetadata = SharedServiceMode & SharedGcStateSupport & SharedStores & SharedRegions;
+type SharedMetadata =
+  & SharedServiceMode
+  & SharedGcStateSupport
+  & SharedStores
+  & SharedRegions
+  & SharedSafePoint;
 
 /**
  * Returns the metadata cache entry that all clients of the transport share for this cluster. `scope` selects
@@ -248,10 +255,11 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
     apiOf: storeCodecSelector(api, keyspace, guard),
   });
 
-  const closing = new AbortController();
+  const closing = new Canceler(() => new TikvError("closed", "The client was closed"));
   const limiter = new BurstLimiter(settings.environment.clock);
   const sessionBase = { settings, closing: closing.signal, running, limiter };
 
+  const sharedByKeyspace = () => getSharedMetadata(transport, core, `${settings.apiVersion} ${keyspace?.id}`);
   let needsPrefetch = prefetches;
   const useMode = (mode: DataMode): void => {
     guard.use(mode);
@@ -262,8 +270,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       // Prefetch regions only for transactions, where the load overlaps with the wait for a start timestamp.
       // A raw call looks up its region immediately.
       if (mode !== "txn") return;
-      const scope = `${settings.apiVersion} ${keyspace?.id}`;
-      txn?.routing.regions.prefetch(closing.signal, getSharedMetadata(transport, core, scope));
+      txn?.routing.regions.prefetch(closing.signal, sharedByKeyspace());
     });
   };
 
@@ -305,6 +312,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       stores: createSafeTsStores(pd, storeTargets),
       targets: storeTargets,
       onUse: () => useMode("txn"),
+      shared: sharedByKeyspace(),
     });
     return { layers, routing, pd: txnPd };
   };
@@ -325,8 +333,8 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
     end: async (deadline) => {
       // Close from the top down: waiters, background work, then the layers below. PD goes last, because it
       // also closes the client's transport.
-      closing.abort(new TikvError("closed", "The client was closed"));
-      throttle?.close(closing.signal.reason);
+      closing.abort();
+      throttle?.close(closing.reason);
       await txn?.layers.finish(deadline);
       client.close();
       rawLayers.routing.regions.close();

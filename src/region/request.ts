@@ -174,13 +174,13 @@ export function attempt<I, O>(
   const { lateHandler } = request.options;
   const args = { context, body, plain: request.body };
   const attemptDeadline = attemptTimesOutFirst
-    ? new Deadline(clock, now + timeoutMs, deadline.signal, deadline.startedAt)
+    ? new Deadline(clock, now + timeoutMs, deadline.token, deadline.startedAt)
     : deadline;
   const response = options.client.call(targetStore, command, args, {
     deadline: lateHandler === undefined
       ? attemptDeadline
       : new Deadline(clock, now + lateHandler.timeoutMs, undefined, now),
-    signal: deadline.signal,
+    signal: deadline.token,
     operation: operation.name,
     attempt: operation.attempts,
     priority: request.options.context?.priority === HIGH_PRIORITY ? HIGH_TASK_PRIORITY : 0,

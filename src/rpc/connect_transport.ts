@@ -252,15 +252,19 @@ class StreamCall<I extends DescMessage, O extends DescMessage> {
   }
 }
 
-function pathOf(method: DescMethodUnary | DescMethodStreaming): string {
+export function pathOf(method: DescMethodUnary | DescMethodStreaming): string {
   return `/${method.parent.typeName}/${method.name}`;
 }
 
-function encode<I extends DescMessage>(desc: I, input: MessageInitShape<I>): Uint8Array {
+export function encode<I extends DescMessage>(desc: I, input: MessageInitShape<I>): Uint8Array {
   return toBinary(desc, create(desc, input));
 }
 
-function decode<O extends DescMessage>(desc: O, bytes: Uint8Array, endpoint: Endpoint): MessageShape<O> {
+export function decode<O extends DescMessage>(
+  desc: O,
+  bytes: Uint8Array,
+  endpoint: Endpoint,
+): MessageShape<O> {
   try {
     return fromBinary(desc, bytes);
   } catch (cause) {

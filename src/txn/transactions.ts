@@ -174,7 +174,7 @@ export class Transactions {
       : instrumentLockResolver(this.#dependencies.locks, { session, details });
     const { clock } = session.settings.environment;
     const { safePoint } = this.#dependencies;
-    safePoint.prepare();
+    safePoint.prepare(settings.startTs);
     details?.addAttempt();
     // Read the clock before the TSO request, so that the transaction's age is never underestimated.
     const beganAt = clock.now();

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, type ConnectOptions, type Transaction } from "../../mod.ts";
+import { type Client, connect, type ConnectOptions, type Timestamp, type Transaction } from "../../mod.ts";
 import { systemClock, systemRandom } from "../../src/async/time/clock.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
@@ -53,9 +53,9 @@ const COLD = {
   value: "1",
   methods: ["BatchScanRegions", "GetAllStores", "GetClusterInfo", "GetGCState", "GetMembers"],
 };
-const WARM = { value: "1", methods: ["GetGCState", "GetMembers"] };
+const WARM = { value: "1", methods: ["GetMembers"] };
 
-test("later clients of a shared transport fetch only the PD members and the safe point until the cached metadata is 10 seconds old", async () => {
+test("later clients of a shared transport fetch only the PD members until the cached metadata is 10 seconds old", async () => {
   await using cluster = await Playground.start(TXN);
   await put(cluster, "1");
   const { read, skip } = sharedTransport();
@@ -126,11 +126,14 @@ test("a later client scans, batch-reads and writes across the shared regions wit
   assert.deepEqual(loads, []);
 });
 
-test("later clients skip the RPC that PD 8.5 lacks, and still load both of its safe points", async () => {
+test("later clients skip the RPC that PD 8.5 lacks, and reload both of its safe points after 2 seconds", async () => {
   await using cluster = await Playground.start({ ...TXN, version: "8.5" });
   await put(cluster, "1");
-  const { read } = sharedTransport();
+  const { read, skip } = sharedTransport();
   assert.ok((await read(cluster.pdAddresses)).methods.includes("GetGCState"));
+  skip(1_999);
+  assert.deepEqual(await read(cluster.pdAddresses), WARM);
+  skip(1);
   assert.deepEqual((await read(cluster.pdAddresses)).methods, ["Get", "GetGCSafePoint", "GetMembers"]);
 });
 
@@ -204,7 +207,7 @@ test("shared store metadata does not overwrite a newer store address that the cl
   assert.deepEqual(states, []);
 });
 
-test("keyspaces share cached stores but not regions, and a disabled keyspace is rejected immediately", async () => {
+test("keyspaces share cached stores but not regions or safe points, and a disabled keyspace is rejected immediately", async () => {
   await using cluster = await Playground.start({ ...TXN, apiVersion: "v2" });
   const { read, open } = sharedTransport();
   for (const keyspace of ["a", "b"]) {
@@ -212,32 +215,58 @@ test("keyspaces share cached stores but not regions, and a disabled keyspace is 
     await put(cluster, keyspace, keyspace);
   }
   await read(cluster.pdAddresses, { keyspace: "a" });
-  const uncachedMethods = ["GetClusterInfo", "GetGCState", "GetMembers", "LoadKeyspace"];
+  const uncachedMethods = ["GetClusterInfo", "GetMembers", "LoadKeyspace"];
   assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "a" }), {
     value: "a",
     methods: uncachedMethods,
   });
   assert.deepEqual(await read(cluster.pdAddresses, { keyspace: "b" }), {
     value: "b",
-    methods: ["BatchScanRegions", ...uncachedMethods].sort(),
+    methods: ["BatchScanRegions", "GetGCState", ...uncachedMethods].sort(),
   });
   await using admin = await open(cluster.pdAddresses, { keyspace: "b" });
   await admin.pd.keyspaces.setState((await admin.pd.keyspaces.getEnabled("a")).id, "disabled");
   await assert.rejects(read(cluster.pdAddresses, { keyspace: "a" }), { kind: "keyspace-not-found" });
 });
 
-test("a new client sees a safe point that advanced after an earlier client of the transport loaded it", async () => {
-  await using cluster = await Playground.start(TXN);
+const OLD_READS: Readonly<Record<string, (client: Client, ts: Timestamp) => Promise<unknown>>> = {
+  "a snapshot": async (client, ts) => await (await client.snapshot({ ts })).get("key"),
+  "a transaction": async (client, startTs) => {
+    await using txn = await client.begin({ startTs });
+    return await txn.get("key");
+  },
+  "a snapshot after a current read": async (client, ts) => {
+    await client.transaction((txn) => txn.get("key"));
+    return await (await client.snapshot({ ts })).scan({}).toArray();
+  },
+};
+
+for (const [name, readAt] of Object.entries(OLD_READS)) {
+  test(`${name} of a new client sees a safe point that advanced after an earlier client loaded it`, async () => {
+    await using cluster = await Playground.start(TXN);
+    await put(cluster, "1");
+    await using admin = await connect(cluster);
+    const ts = await admin.pd.timestamp();
+    const { read, open } = sharedTransport();
+    await read(cluster.pdAddresses);
+    await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
+    await using client = await open(cluster.pdAddresses);
+    await assert.rejects(readAt(client, ts), { kind: "snapshot-too-old" });
+  });
+}
+
+test("a shared safe point expires by the age of its load, not of the client that borrowed it", async () => {
+  await using cluster = await Playground.start({ ...TXN, version: "8.5" });
   await put(cluster, "1");
   await using admin = await connect(cluster);
-  const ts = await admin.pd.timestamp();
-  const { read, open } = sharedTransport();
+  const { read, open, skip } = sharedTransport();
   await read(cluster.pdAddresses);
-  await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
+  skip(1_000);
   await using client = await open(cluster.pdAddresses);
-  await assert.rejects(async () => await (await client.snapshot({ ts })).get("key"), {
-    kind: "snapshot-too-old",
-  });
+  const snapshot = await client.snapshot();
+  await admin.gc(await admin.pd.timestamp(), { waitMs: 0 });
+  skip(4_000);
+  await assert.rejects(snapshot.get("key"), { kind: "snapshot-too-old" });
 });
 
 test("MetadataCache keeps the latest 32 records and does not share a record between clocks", () => {

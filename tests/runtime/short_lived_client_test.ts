@@ -40,7 +40,7 @@ function contentsOf(write: string): string[] {
   return write.startsWith("PRI * ") ? ["preface", ...methods] : methods;
 }
 
-test("a later client sends its first reads with the prefaces, and its timestamp request with the safe point's", async () => {
+test("a later client sends its first reads with the prefaces, and needs one more write for its timestamp", async () => {
   await using cluster = await Playground.start(TXN);
   const { dial, writes } = recording(socketDialer);
   const transport = streamTransport(dial);
@@ -51,7 +51,7 @@ test("a later client sends its first reads with the prefaces, and its timestamp 
   }
   assert.deepEqual(writes.map(contentsOf).filter(({ length }) => length > 0), [
     ["preface", "GetMembers"],
-    ["GetGCState", "Tso"],
+    ["Tso"],
     ["preface", "KvGet"],
   ]);
 });
@@ -160,3 +160,32 @@ for (const [method, kind] of [["RawGet", "closed"], ["RawPut", "undetermined"]] 
     }
   });
 }
+
+test("a dialer, a transport and an interceptor receive native signals, which abort", async () => {
+  await using cluster = await Playground.start(TXN);
+  const signals = new Map<string, AbortSignal | undefined>();
+  const factory = streamTransport((address, options) => {
+    signals.set("dialer", options.signal);
+    return socketDialer(address, options);
+  });
+  const client = await connect(cluster.pdAddresses, {
+    transport: (options) => {
+      const transport = factory(options);
+      const unary = transport.unary.bind(transport);
+      transport.unary = (endpoint, path, message, wire) => {
+        if (path.endsWith("KvGet")) signals.set("transport", wire.deadline.signal);
+        return unary(endpoint, path, message, wire);
+      };
+      return transport;
+    },
+    interceptors: [(call, next) => {
+      signals.set("interceptor", call.signal);
+      return next(call);
+    }],
+  });
+  await client.transaction((txn) => txn.get("key")).finally(() => client.close());
+  assert.deepEqual(
+    [...signals].map(([name, signal]) => [name, signal instanceof AbortSignal && signal.aborted]),
+    [["dialer", true], ["interceptor", true], ["transport", true]],
+  );
+});

@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Canceler } from "../sync/canceler.ts";
 import type { Deadline } from "../time/deadline.ts";
 import type { IdleDetector } from "../time/idle_detector.ts";
 
 /** Tracks tasks that outlive the call that started them, so that `close()` can drain or cancel them. */
 export class Background {
-  /** Created on first use, because aborting one is expensive in Cloudflare Workers. */
-  #controller: AbortController | undefined;
-  #isAborted = false;
+  readonly #controller = new Canceler();
   readonly #onError: (name: string, error: unknown) => void;
   readonly #idleDetector: IdleDetector | undefined;
   #size = 0;
@@ -26,8 +25,6 @@ export class Background {
 
   /** Aborted to cancel the running tasks. */
   get signal(): AbortSignal {
-    this.#controller ??= new AbortController();
-    if (this.#isAborted) this.#controller.abort();
     return this.#controller.signal;
   }
 
@@ -53,8 +50,8 @@ export class Background {
 
   /** Cancels all tasks without waiting; for loops that never finish. */
   abort(): void {
-    this.#isClosed = this.#isAborted = true;
-    this.#controller?.abort();
+    this.#isClosed = true;
+    this.#controller.abort();
   }
 
   /**

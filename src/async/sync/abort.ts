@@ -5,6 +5,7 @@
 // Node keeps listeners in a linked list, and a removed one still points to its successor. With a listener per
 // call, one dead listener in the old generation would retain all later calls until the next full GC.
 
+import { Canceler } from "./canceler.ts";
 import { type QueueEntry, WaitQueue } from "./wait_queue.ts";
 
 /** Notified once when the signal aborts, unless `isDone` is set first. */
@@ -92,8 +93,11 @@ const NATIVE_SIGNALS = new WeakMap<AbortSignal, AbortSignal>();
  * Returns the signal if it is native, or else a native signal that aborts with it. `AbortSignal.any()`
  * rejects signals from polyfills and other realms, and old polyfills lack `reason`.
  */
+export function nativeSignal(signal: AbortSignal): AbortSignal;
+export function nativeSignal(signal: AbortSignal | undefined): AbortSignal | undefined;
 export function nativeSignal(signal: AbortSignal | undefined): AbortSignal | undefined {
   if (signal === undefined || isNative(signal)) return signal;
+  if (signal instanceof Canceler) return signal.native;
   const cached = NATIVE_SIGNALS.get(signal);
   if (cached !== undefined) return cached;
   const controller = new AbortController();

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nativeSignal, onAborted } from "../sync/abort.ts";
+import { Canceler } from "../sync/canceler.ts";
 import type { Clock } from "./clock.ts";
 import { TimeoutError } from "../../errors.ts";
 
@@ -12,14 +13,18 @@ export class Deadline {
   readonly clock: Clock;
   /** The expiry time on the clock's scale; `Infinity` if there is no timeout. */
   readonly at: number;
-  readonly signal: AbortSignal | undefined;
+  /**
+   * Like `signal`, but it may be a `Canceler`'s. Using it avoids creating a native signal.
+   * @internal
+   */
+  readonly token: AbortSignal | undefined;
   /** The start time of the operation, for error messages. */
   readonly startedAt: number;
 
   constructor(clock: Clock, at: number, signal?: AbortSignal, startedAt: number = clock.now()) {
     this.clock = clock;
     this.at = at;
-    this.signal = nativeSignal(signal);
+    this.token = signal instanceof Canceler ? signal : nativeSignal(signal);
     this.startedAt = startedAt;
   }
 
@@ -37,13 +42,18 @@ export class Deadline {
   /** The earlier of this deadline and `timeoutMs` from now, with the same signal. */
   within(timeoutMs: number): Deadline {
     const at = this.clock.now() + timeoutMs;
-    return at >= this.at ? this : new Deadline(this.clock, at, this.signal, this.startedAt);
+    return at >= this.at ? this : new Deadline(this.clock, at, this.token, this.startedAt);
   }
 
   /** The same deadline with an additional abort signal. */
   withSignal(signal: AbortSignal): Deadline {
-    const combinedSignal = this.signal === undefined ? signal : AbortSignal.any([this.signal, signal]);
+    const own = this.signal;
+    const combinedSignal = own === undefined ? signal : AbortSignal.any([own, nativeSignal(signal)]);
     return new Deadline(this.clock, this.at, combinedSignal, this.startedAt);
+  }
+
+  get signal(): AbortSignal | undefined {
+    return nativeSignal(this.token);
   }
 
   remainingMs(): number {
@@ -55,7 +65,7 @@ export class Deadline {
   }
 
   get isAborted(): boolean {
-    return this.signal !== undefined && this.signal.aborted;
+    return this.token !== undefined && this.token.aborted;
   }
 
   /**
@@ -63,7 +73,7 @@ export class Deadline {
    * so it does not indicate the outcome of the aborted work.
    */
   isAbortReason(error: unknown): boolean {
-    return this.signal !== undefined && this.signal.aborted && error === this.signal.reason;
+    return this.token !== undefined && this.token.aborted && error === this.token.reason;
   }
 
   isExpired(): boolean {
@@ -77,7 +87,7 @@ export class Deadline {
 
   /** Throws the signal's reason if it is aborted, or a {@linkcode TimeoutError} if the deadline has passed. */
   throwIfExpired(action: string): void {
-    if (this.signal?.aborted) throw this.signal.reason;
+    if (this.token?.aborted) throw this.token.reason;
     if (this.clock.now() >= this.at) throw this.timeoutError(action);
   }
 
@@ -99,7 +109,7 @@ export class Deadline {
    * Races `promise` against the deadline. This does not cancel the underlying work; the caller must do that.
    */
   race<T>(promise: Promise<T>, action: string): Promise<T> {
-    if (this.at === Infinity && this.signal === undefined) return promise;
+    if (this.at === Infinity && this.token === undefined) return promise;
     return new Promise<T>((resolve, reject) => {
       const stop = this.onExpired(action, reject);
       promise.then(
@@ -120,7 +130,7 @@ export class Deadline {
    * already expired. The returned function removes the listener and the timer.
    */
   onExpired(action: string, callback: (reason: unknown) => void): () => void {
-    const { signal } = this;
+    const { token: signal } = this;
     if (signal?.aborted) {
       callback(signal.reason);
       return noop;
@@ -154,7 +164,7 @@ export class Deadline {
   sleep(ms: number, action: string): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.clock.now() + ms < this.at) {
-        const { signal } = this;
+        const { token: signal } = this;
         if (signal?.aborted) return reject(signal.reason);
         const timer = this.clock.timer(ms, () => {
           stopListening?.();

@@ -75,7 +75,7 @@ export class SharedDeadlines {
 
   /** Like {@linkcode Deadline.onExpired}. The deadline must not have expired yet. */
   onExpired(deadline: Deadline, callback: (reason: unknown) => void): () => void {
-    const { signal } = deadline;
+    const { token: signal } = deadline;
     const stop = (): void => {
       if (waiter.isDone) return;
       waiter.isDone = true;

@@ -27,7 +27,6 @@ export interface SharedGcStateSupport {
 /** Loads the transaction safe point, the lower bound for snapshot reads. */
 export class SafePointLoader {
   readonly #conn: PdConnection;
-  /** Holds no safe point: a new client must load its own, or it could read below it. */
   shared: SharedGcStateSupport = {};
 
   constructor(conn: PdConnection) {

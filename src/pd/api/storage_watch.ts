@@ -9,6 +9,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { deepCopy } from "../../bytes/ownership.ts";
 import { TikvError } from "../../errors.ts";
+import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { fromConnectError, singleMessage } from "../connection/channel.ts";
 import { actionOf, hasGenericCode, PdCompactedError, waitBeforeRetry } from "../errors.ts";
 import type { PdConnection } from "../connection/connection.ts";
@@ -165,7 +166,11 @@ class WatchStream {
       startRevision: this.lastRevision + 1n,
       prevKv: withPrevious,
     };
-    const { message } = await this.#conn.channel.connect(this.#address).stream(
+    const { channel, options: { transport, environment: { clock }, maxResponseBytes } } = this.#conn;
+    const endpoint = { address: this.#address, kind: "pd" } as const;
+    const connect = channel.control(this.#address) ??
+      createConnectTransport(transport, () => endpoint, { clock, maxMessageBytes: maxResponseBytes });
+    const { message } = await connect.stream(
       compact.MetaStorage_Watch,
       this.#controller.signal,
       undefined,

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { onAborted } from "../../async/sync/abort.ts";
+import { Canceler } from "../../async/sync/canceler.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { TikvError } from "../../errors.ts";
 
 /** Tracks in-flight PD calls, so that `close()` can cancel them. */
 export class CallScope {
-  readonly #controllers = new Set<AbortController>();
+  readonly #controllers = new Set<Canceler>();
   #isClosed = false;
 
   get isClosed(): boolean {
@@ -28,7 +29,7 @@ export class CallScope {
   async run<T>(deadline: Deadline, action: string, work: (deadline: Deadline) => Promise<T>): Promise<T> {
     this.throwIfClosed();
     deadline.throwIfExpired(action);
-    const { signal, release } = this.track(deadline.signal);
+    const { signal, release } = this.track(deadline.token);
     const scopedDeadline = new Deadline(deadline.clock, deadline.at, signal, deadline.startedAt);
     try {
       return await scopedDeadline.race(work(scopedDeadline), action);
@@ -40,7 +41,7 @@ export class CallScope {
   /** Returns a signal for long-running work, which is aborted with the caller's signal or on close. */
   track(signal: AbortSignal | undefined): { readonly signal: AbortSignal; readonly release: () => void } {
     this.throwIfClosed();
-    const controller = new AbortController();
+    const controller = new Canceler();
     if (signal?.aborted) controller.abort(signal.reason);
     const stopListening = signal?.aborted === false
       ? onAborted(signal, () => controller.abort(signal.reason))

@@ -16,10 +16,10 @@ import type { Tracing } from "../../async/operation/tracing.ts";
 import { TikvError } from "../../errors.ts";
 import type { PdAddresses } from "./address.ts";
 import { serverAttributes } from "../../observe/tracer.ts";
-import { createConnectTransport } from "../../rpc/connect_transport.ts";
-import { errorOfStatus } from "../../rpc/grpc_status.ts";
+import { decode, encode, pathOf } from "../../rpc/connect_transport.ts";
+import { errorOfStatus, GRPC } from "../../rpc/grpc_status.ts";
 import type { CachingTransport } from "../../rpc/metadata_cache.ts";
-import type { HttpRequest, Metadata } from "../../rpc/transport.ts";
+import type { Endpoint, HttpRequest, Metadata, Transport, WireOptions } from "../../rpc/transport.ts";
 import { headerToError, parseHttpResponse, type PdHeaderError, withPdKind } from "../errors.ts";
 import { generatedMethod } from "../../../gen/lazy.ts";
 import type { CallScope } from "./call_scope.ts";
@@ -44,16 +44,10 @@ export interface PdUnaryOptions {
   readonly metadata?: Metadata | undefined;
 }
 
-interface ConnectCall {
-  readonly signal: AbortSignal | undefined;
-  readonly timeoutMs: number | undefined;
-  readonly metadata: Metadata | undefined;
-}
-
 /** Sends single requests to a given PD member, without retries or routing. */
 export class PdChannel {
   readonly #options: PdConnectionConfig;
-  readonly #connectTransports = new Map<string, ConnectTransport>();
+  readonly #controlTransports = new Map<string, ConnectTransport>();
 
   constructor(options: PdConnectionConfig) {
     this.#options = options;
@@ -69,9 +63,22 @@ export class PdChannel {
     request: MessageInitShape<I>,
     options: PdUnaryOptions,
   ): Promise<MessageShape<O>> {
-    return this.#grpc(address, method, options, async ({ signal, timeoutMs, metadata }) => {
-      const { message } = await this.connect(address).unary(method, signal, timeoutMs, metadata, request);
-      return message;
+    const { transport, maxResponseBytes: maxMessageBytes } = this.#options;
+    const { deadline, metadata } = options;
+    return this.#grpc(address, method, options, async () => {
+      const control = this.control(address);
+      if (control !== undefined) {
+        return (await control.unary(method, deadline.signal, timeoutOf(deadline), metadata, request)).message;
+      }
+      const endpoint = { address, kind: "pd" } as const;
+      const wireOptions = { deadline, metadata, maxMessageBytes };
+      const response = await transport.unary(
+        endpoint,
+        pathOf(method),
+        encode(method.input, request),
+        wireOptions,
+      );
+      return decode(method.output, response.message, endpoint);
     });
   }
 
@@ -82,10 +89,25 @@ export class PdChannel {
     request: MessageInitShape<I>,
     options: PdUnaryOptions,
   ): Promise<MessageShape<O>> {
-    return this.#grpc(address, method, options, async ({ signal, timeoutMs, metadata }) => {
-      const connect = this.connect(address);
-      const stream = await connect.stream(method, signal, timeoutMs, metadata, singleMessage(request));
-      for await (const message of stream.message) return message;
+    const { transport, maxResponseBytes: maxMessageBytes } = this.#options;
+    const { deadline, metadata } = options;
+    return this.#grpc(address, method, options, async () => {
+      const control = this.control(address);
+      if (control === undefined) {
+        const endpoint = { address, kind: "pd" } as const;
+        const wireOptions = { deadline, metadata, maxMessageBytes };
+        const message = encode(method.input, request);
+        const response = await firstResponse(
+          transport,
+          { endpoint, path: pathOf(method), message },
+          wireOptions,
+        );
+        if (response !== undefined) return decode(method.output, response, endpoint);
+      } else {
+        const input = singleMessage(request);
+        const stream = await control.stream(method, deadline.signal, timeoutOf(deadline), metadata, input);
+        for await (const message of stream.message) return message;
+      }
       throw new TikvError("connection", `RPC error (${method.name} to ${address}): PD ended the stream`);
     });
   }
@@ -106,18 +128,16 @@ export class PdChannel {
   }
 
   /** Makes a gRPC call, and converts Connect errors and header errors to `TikvError`s. */
-  async #grpc<T extends object>(
+  #grpc<T extends object>(
     address: string,
     method: { readonly name: string },
     options: PdUnaryOptions,
-    call: (args: ConnectCall) => Promise<T>,
+    call: () => Promise<T>,
   ): Promise<T> {
-    const { deadline, metadata } = options;
-    return await this.#instrument(address, method.name, options, async () => {
+    const { deadline } = options;
+    return this.#instrument(address, method.name, options, async () => {
       try {
-        const remainingMs = deadline.remainingMs();
-        const timeoutMs = remainingMs === Infinity ? undefined : remainingMs;
-        const message = await call({ signal: deadline.signal, timeoutMs, metadata });
+        const message = await call();
         const headerError = headerToError(responseErrorOf(message), { method: method.name, address });
         if (headerError !== undefined) throw headerError;
         return message;
@@ -153,23 +173,46 @@ export class PdChannel {
     }
   }
 
-  /** Returns the cached Connect transport of a member. */
-  connect(address: string): ConnectTransport {
-    const { controlTransport, transport, environment, maxResponseBytes } = this.#options;
-    let connect = this.#connectTransports.get(address);
-    if (connect === undefined) {
-      connect = controlTransport === undefined
-        ? createConnectTransport(transport, () => ({ address, kind: "pd" }), {
-          clock: environment.clock,
-          maxMessageBytes: maxResponseBytes,
-        })
-        : withGeneratedMethods(
-          typeof controlTransport === "object" ? controlTransport : controlTransport(address),
-        );
-      this.#connectTransports.set(address, connect);
-    }
-    return connect;
+  /** Returns the user's `controlTransport` for a member, if there is one. */
+  control(address: string): ConnectTransport | undefined {
+    const { controlTransport } = this.#options;
+    if (controlTransport === undefined) return undefined;
+    const control = this.#controlTransports.get(address) ??
+      withGeneratedMethods(
+        typeof controlTransport === "object" ? controlTransport : controlTransport(address),
+      );
+    this.#controlTransports.set(address, control);
+    return control;
   }
+}
+
+/** Sends one message on a new stream, and cancels it after the first response. Undefined if none arrives. */
+async function firstResponse(
+  transport: Transport,
+  { endpoint, path, message }: {
+    readonly endpoint: Endpoint;
+    readonly path: string;
+    readonly message: Uint8Array;
+  },
+  options: WireOptions,
+): Promise<Uint8Array | undefined> {
+  const { promise, resolve, reject } = Promise.withResolvers<Uint8Array | undefined>();
+  const stream = transport.stream(endpoint, path, {
+    // Copy, because a view would retain its whole receive buffer.
+    onMessage: (response) => resolve(response.slice()),
+    onClose: (status) =>
+      status.code === GRPC.OK ? resolve(undefined) : reject(errorOfStatus(status, path, endpoint.address)),
+  }, options);
+  stream.send(message);
+  stream.end();
+  const response = await promise;
+  stream.cancel(new TikvError("connection", `The reader of ${path} was closed`));
+  return response;
+}
+
+/** Returns the timeout of a Connect call. */
+function timeoutOf(deadline: Deadline): number | undefined {
+  return deadline.at === Infinity ? undefined : deadline.remainingMs();
 }
 
 /**

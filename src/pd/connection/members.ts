@@ -4,6 +4,7 @@ import * as compact from "../../../gen/compact.ts";
 import type { GetMembersResponse } from "../../../gen/pdpb_pb.ts";
 import type { Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
+import { Canceler } from "../../async/sync/canceler.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { type ErrorKind, TikvError, TimeoutError } from "../../errors.ts";
 import { type MemberUrl, memberUrl, schemeError } from "./address.ts";
@@ -55,9 +56,7 @@ export class Members {
   readonly #listeners = new Set<(leader: MemberUrl) => void>();
   #current: Membership | undefined;
   #timer: Timer | undefined;
-  /** Cancels the periodic refresh. Created by the first one. */
-  #refreshAbort: AbortController | undefined;
-  #isClosed = false;
+  readonly #closing = new Canceler();
 
   constructor(channel: PdChannel, options: PdConnectionConfig) {
     this.#channel = channel;
@@ -78,14 +77,14 @@ export class Members {
   async querySeeds(deadline: Deadline): Promise<SeedResult[]> {
     const { endpoints: { addresses: seeds }, pdTimeoutMs, environment: { clock } } = this.#options;
     const results = new Map<string, SeedResult>();
-    const cancel = new AbortController();
+    const cancel = new Canceler();
     let graceTimer: Timer | undefined;
     // Extend the deadline slightly, so that attempts can report their own timeout errors. The extended
     // deadline still bounds a custom transport that ignores timeouts.
     const graceDeadline = new Deadline(
       clock,
       deadline.at + ERROR_GRACE_MS,
-      deadline.signal,
+      deadline.token,
       deadline.startedAt,
     );
     try {
@@ -139,8 +138,7 @@ export class Members {
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.#refreshAbort?.abort();
+    this.#closing.abort();
     this.#timer?.cancel();
     this.#listeners.clear();
   }
@@ -165,7 +163,7 @@ export class Members {
     try {
       const responses = Array.from(addresses, (address) => this.#queryMember(address, deadline));
       const membership = await firstMatching(responses, ({ leader }) => leader.address !== failedAddress);
-      if (!this.#isClosed) this.#apply(membership);
+      if (!this.#closing.aborted) this.#apply(membership);
       return membership;
     } finally {
       controller.abort();
@@ -229,15 +227,15 @@ export class Members {
       const deadline = Deadline.after(
         clock,
         REFRESH_TIMEOUT_MS,
-        (this.#refreshAbort ??= new AbortController()).signal,
+        this.#closing.signal,
       );
       this.refresh(deadline).catch((cause) => {
         // Only warn: calls refresh the membership on demand.
-        if (!this.#isClosed) {
+        if (!this.#closing.aborted) {
           this.#options.observe({ type: "warning", message: "Failed to refresh the PD member list", cause });
         }
       }).then(() => {
-        if (!this.#isClosed) this.#schedule();
+        if (!this.#closing.aborted) this.#schedule();
       });
     }, { background: true });
   }

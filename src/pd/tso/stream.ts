@@ -151,9 +151,9 @@ function runConnectStream<I extends DescMessage, O extends DescMessage>(
     for await (const count of counts) yield protocol.request(count);
   }
   const read = async (): Promise<void> => {
-    const connect = conn.channel.connect(address);
-    const { message } = await connect.stream(method, controller.signal, undefined, metadata, requests());
-    for await (const response of message) protocol.onResponse(protocol.decode(response));
+    const control = conn.channel.control(address);
+    const stream = await control?.stream(method, controller.signal, undefined, metadata, requests());
+    for await (const response of stream?.message ?? []) protocol.onResponse(protocol.decode(response));
     throw endedError(address);
   };
   read().catch((error) => {

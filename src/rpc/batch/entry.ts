@@ -81,7 +81,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     this.#owner = init.owner;
     this.#resolve = resolve;
     this.#reject = reject;
-    this.#signal = request.deadline.signal;
+    this.#signal = request.deadline.token;
     if (this.#signal !== undefined) listenToAbort(this.#signal, this);
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Canceler } from "../../async/sync/canceler.ts";
 import { type Environment, systemEnvironment } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { DialTarget } from "../../config/client_options.ts";
@@ -156,9 +157,7 @@ class PooledTransport implements Http2Transport {
    * address's subchannels are dropped.
    */
   #version = 0;
-  #isClosed = false;
-  /** Cancels the plain HTTP requests. Created by the first one. */
-  #httpAbort: AbortController | undefined;
+  readonly #closing = new Canceler();
 
   constructor(options: Http2TransportOptions, connector: Connector) {
     this.#options = options;
@@ -216,7 +215,7 @@ class PooledTransport implements Http2Transport {
     const subchannel = this.#getSubchannel(endpoint);
     const gzip = endpoint.kind === "store" ? this.#gzip : undefined;
     const call = new Http2Call(subchannel, { ...this.#callDefaults, path, gzip }, handlers, options);
-    if (this.#isClosed) call.reject(CLIENT_CLOSED, undefined);
+    if (this.#closing.aborted) call.reject(CLIENT_CLOSED, undefined);
     else subchannel.submit(call);
     return call;
   }
@@ -232,9 +231,7 @@ class PooledTransport implements Http2Transport {
         tls: this.#tls,
         headers: { "user-agent": userAgent, ...options.metadata },
         maxBodyBytes: options.maxMessageBytes ?? maxMessageBytes,
-        closing: this.#isClosed
-          ? AbortSignal.abort(CLIENT_CLOSED)
-          : (this.#httpAbort ??= new AbortController()).signal,
+        closing: this.#closing.native,
         connector: this.#connector,
       },
       request,
@@ -244,7 +241,7 @@ class PooledTransport implements Http2Transport {
 
   async connect(endpoint: Endpoint, deadline: Deadline): Promise<void> {
     deadline.throwIfExpired(`connect to ${endpoint.address}`);
-    if (this.#isClosed) throw closedError();
+    if (this.#closing.aborted) throw closedError();
     const subchannel = this.#getSubchannel(endpoint);
     await new Promise<void>((resolve, reject) => {
       const waiter = {
@@ -291,8 +288,7 @@ class PooledTransport implements Http2Transport {
   }
 
   async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#httpAbort?.abort(CLIENT_CLOSED);
+    this.#closing.abort(CLIENT_CLOSED);
     for (const subchannels of this.#subchannels.values()) {
       for (const subchannel of subchannels) subchannel.close(CLIENT_CLOSED);
     }

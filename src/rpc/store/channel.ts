@@ -138,8 +138,8 @@ export class StoreChannel implements StreamPoolOwner {
   }
 
   /** Fails all batched commands. Unary calls fail when the transport closes. */
-  close(cause: TikvError): void {
-    for (const pool of this.#pools.values()) pool.close(cause);
+  close(createCause: () => TikvError): void {
+    for (const pool of this.#pools.values()) pool.close(createCause());
   }
 
   onResponses(responses: BatchResponses): void {

@@ -3,6 +3,7 @@
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
+import { nativeSignal } from "../../async/sync/abort.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
@@ -186,10 +187,9 @@ export class StoreClient {
     this.#isClosed = true;
     this.#sweepTimer?.cancel();
     this.#hungCheckTimer?.cancel();
-    const cause = closedError();
-    for (const channel of this.#channels.values()) channel.close(cause);
+    for (const channel of this.#channels.values()) channel.close(closedError);
     this.#channels.clear();
-    for (const abort of [...this.#interceptedCalls]) abort(cause);
+    for (const abort of [...this.#interceptedCalls]) abort(closedError());
   }
 
   #callOnce<I, O>(
@@ -285,7 +285,7 @@ export class StoreClient {
       store,
       regionId: options.regionId,
       request: request.plain,
-      signal: options.signal ?? options.deadline.signal,
+      signal: nativeSignal(options.signal ?? options.deadline.token),
     };
     const send = intercept(this.#interceptors, (intercepted) => {
       const plain = intercepted.request as I;

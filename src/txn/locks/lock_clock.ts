@@ -19,6 +19,8 @@ export class LockClock implements Oracle {
   readonly #oracle: Oracle;
   readonly #observe: Observer;
   #last: TsoSample | undefined;
+  /** The first timestamp received. */
+  first: Timestamp | undefined;
 
   constructor(oracle: Oracle, observe: Observer) {
     this.#oracle = oracle;
@@ -39,6 +41,7 @@ export class LockClock implements Oracle {
     // Taken before the request, so that the age is never underestimated.
     const at = operation.environment.clock.now();
     const ts = await this.#oracle.timestamp(operation);
+    this.first ??= ts;
     if (this.#last === undefined || ts > this.#last.ts) this.#last = { ts, at };
     return ts;
   }

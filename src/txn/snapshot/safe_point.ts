@@ -10,7 +10,19 @@ import type { Observer } from "../../observe/events.ts";
 import type { SnapshotBound } from "../../pd/api/safe_points.ts";
 import { MAX_TS, type Timestamp } from "../../types.ts";
 
+/** The safe point that a client of the same transport loaded last. */
+export interface SharedSafePoint {
+  safePoint?: LoadedSafePoint;
+}
+
+interface LoadedSafePoint extends SnapshotBound {
+  readonly at: Instant;
+}
+
 export interface SafePointOptions {
+  readonly shared?: SharedSafePoint | undefined;
+  /** Whether the timestamp is older than the first that PD allocated to this client. */
+  readonly predatesClient?: ((ts: bigint) => boolean) | undefined;
   /** Loads the safe point from PD. */
   readonly load: (operation: Operation) => Promise<SnapshotBound>;
   readonly background: Pick<Background, "start" | "signal">;
@@ -27,20 +39,28 @@ export interface SafePointOptions {
  * sufficient. Before PD 9, a worker can start without that delay. In that case the cache is refreshed much
  * more often, and GC is detected at most a few seconds late. The safe point is loaded on demand, so an idle
  * client sends no requests.
+ *
+ * A new client borrows the value of an earlier one, with its age, for timestamps that PD has allocated since the
+ * new client connected. GC cannot have passed those before then, so loading would reveal nothing. An older
+ * timestamp needs the client's own load.
  */
 export class SafePointCache {
   readonly #options: SafePointOptions;
-  #cached: (SnapshotBound & { readonly at: Instant }) | undefined;
+  #cached: LoadedSafePoint | undefined;
+  #isBorrowed = true;
   #loading: Promise<void> | undefined;
   /** The earliest time to retry after a failed load. */
   #retryAt = -Infinity;
 
   constructor(options: SafePointOptions) {
     this.#options = options;
+    this.#cached = options.shared?.safePoint;
+    if (this.#ageMs >= this.#intervals.refreshMs) this.#cached = undefined;
   }
 
-  /** Starts a load if the cache has expired, so that `check()` need not wait. */
-  prepare(): void {
+  /** Starts a load if the cache has expired, so that `check()` need not wait. Without `ts`, for a new timestamp. */
+  prepare(ts?: Timestamp): void {
+    if (ts !== undefined) this.#dropBorrowed(ts);
     if (!this.#isValid) this.#refresh();
   }
 
@@ -48,6 +68,7 @@ export class SafePointCache {
   check(ts: Timestamp, operation: Operation): void | Promise<void> {
     // GC never removes the latest version.
     if (ts === MAX_TS) return;
+    this.#dropBorrowed(ts);
     return this.#check({ ts, maxAgeMs: Infinity, message: readErrorMessage }, operation);
   }
 
@@ -61,6 +82,7 @@ export class SafePointCache {
    */
   checkCommit(ts: Timestamp, ageMs: number, operation: Operation): void | Promise<void> {
     const isShort = ageMs < SHORT_TXN_MS;
+    this.#dropBorrowed(ts);
     // Skip the load: in practice the safe point is never this recent.
     if (isShort && !this.#isValid) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
@@ -77,6 +99,7 @@ export class SafePointCache {
     operation: Operation,
   ): Promise<boolean> {
     const isRecent = ageMs < RECENT_TXN_MS;
+    this.#dropBorrowed(startTs);
     // An in-flight load may predate the store's response, so wait for it and load again.
     if (this.#loading !== undefined) await this.#reload(operation, isRecent);
     await this.#reload(operation, isRecent);
@@ -120,6 +143,10 @@ export class SafePointCache {
     if (this.#cached !== undefined) assertNotBelowSafePoint(check, this.#cached.ts);
   }
 
+  #dropBorrowed(ts: bigint): void {
+    if (this.#isBorrowed && this.#options.predatesClient?.(ts)) this.#cached = undefined;
+  }
+
   get #ageMs(): number {
     return this.#cached === undefined ? Infinity : this.#cached.at.ageMs;
   }
@@ -148,7 +175,7 @@ export class SafePointCache {
   }
 
   #load(): Promise<void> {
-    const { load, background, environment, observe } = this.#options;
+    const { load, background, environment, observe, shared = {} } = this.#options;
     return new Promise((resolve, reject) => {
       const isStarted = background.start(TASK_NAME, async (signal) => {
         // Taken before the request, so that the age is never underestimated.
@@ -158,7 +185,8 @@ export class SafePointCache {
           const bound = await load(new Operation(TASK_NAME, { deadline, environment, observer: observe }));
           // Keep it monotonic: a new PD leader may return an older value.
           const cached = this.#cached?.ts ?? bound.ts;
-          this.#cached = { ...bound, ts: cached > bound.ts ? cached : bound.ts, at };
+          shared.safePoint = this.#cached = { ...bound, ts: cached > bound.ts ? cached : bound.ts, at };
+          this.#isBorrowed = false;
           resolve();
         } catch (error) {
           reject(error);

@@ -67,7 +67,7 @@ export class SnapshotContext {
    */
   prepare(operation: Operation): void | Promise<void> {
     if (this.isLatest) return;
-    this.deps.safePoint.prepare();
+    this.deps.safePoint.prepare(this.ts);
     if (this.#isTsValidated) return;
     const pendingCheck = this.deps.clock.assertPast(this.ts, operation);
     if (pendingCheck !== undefined) return pendingCheck.then(() => void (this.#isTsValidated = true));

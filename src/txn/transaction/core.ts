@@ -9,6 +9,7 @@
 // - Once the committer has started, it cleans up the prewritten keys; until then this class releases the locks.
 
 import { onAborted } from "../../async/sync/abort.ts";
+import { Canceler } from "../../async/sync/canceler.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Timer } from "../../async/time/clock.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
@@ -64,7 +65,7 @@ export class TransactionCore implements TransactionData {
   readonly #heartbeat: Heartbeat;
   readonly #defaults: CallOptions;
   /** Aborted when the transaction ends. Created lazily by the first async call. */
-  #abortController: AbortController | undefined;
+  #abortController: Canceler | undefined;
   readonly #calls = new TransactionCalls();
   #state: TransactionState = states.active();
   #commitState: CommitState | undefined;
@@ -158,9 +159,9 @@ export class TransactionCore implements TransactionData {
   /** Call defaults, with a signal that aborts when the transaction or the current statement ends. */
   get defaults(): CallOptions {
     const { signal, timeoutMs } = this.#defaults;
-    const { signal: txnSignal } = this.#abortController ??= new AbortController();
-    const endSignal = anySignal(txnSignal, this.reads.statement?.signal);
-    return { timeoutMs, signal: anySignal(signal, endSignal) };
+    const { signal: txnSignal } = this.#abortController ??= new Canceler();
+    const otherSignal = anySignal(signal, this.reads.statement?.signal);
+    return { timeoutMs, signal: otherSignal === undefined ? txnSignal : anySignal(otherSignal, txnSignal) };
   }
 
   /** Tracks an async call. Commit is rejected while it is in flight. */
