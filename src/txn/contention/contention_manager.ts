@@ -303,13 +303,12 @@ export class ContentionManager implements AttemptHooks {
       return [...keys].filter(([, access]) => access === "update").map(([key]) => key);
     }
     // Locking a read-only key serializes all its readers. Lock such keys only if earlier pre-locks did not
-    // prevent a conflict, or if several read or scanned keys are contended.
+    // prevent a conflict, or if so many are contended that validation would almost always fail.
     const locksReads = this.#locksAllKeys ||
-      contendedKeys.filter(([, access]) => access === "read" || access.startsWith("range")).length > 1;
+      contendedKeys.filter(([, access]) => !isWrite(access)).length > MAX_UNLOCKED_READS;
     return [...keys].filter(([key, access]) => {
       if (access === "derived-write") return this.#queue.remote.has(key);
-      if (access === "update" || locksReads) return true;
-      return access === "write" ? contendedKeys.length > 0 : access === "read" && this.#queue.remote.has(key);
+      return access === "update" || locksReads || (access === "write" && contendedKeys.length > 0);
     }).map(([key]) => key);
   }
 }
@@ -319,3 +318,4 @@ export class ContentionManager implements AttemptHooks {
  * calls would prewrite the contended keys, only to fail.
  */
 const LOCK_WAIT_LEASE_MS = 4_000;
+const MAX_UNLOCKED_READS = 8;
