@@ -9,7 +9,7 @@ import { TimeSlicer } from "../../src/async/time/time_slice.ts";
 import { pooledCopy } from "../../src/bytes/pool.ts";
 import { EMPTY } from "../../src/bytes/concat.ts";
 import { KeyMap } from "../../src/bytes/key_map.ts";
-import { ROOT_CODING } from "../../src/codec/coding.ts";
+import { ROOT_CODEC } from "../../src/codec/coding.ts";
 import { checkScanOptions } from "../../src/plan/scan_options.ts";
 import type { Session } from "../../src/plan/dispatch.ts";
 import type { Region } from "../../src/region/cache/region.ts";
@@ -26,13 +26,13 @@ import type { Timestamp } from "../../src/types.ts";
 export async function flatScan(session: Session, from: Uint8Array, rows: number): Promise<unknown> {
   const { regions, sender } = session.routing;
   const { limit } = checkScanOptions({ limit: rows });
-  const { start, end } = ROOT_CODING.encodeRange({ start: from });
+  const { start, end } = ROOT_CODEC.encodeRange({ start: from });
   const operation = operationOf(session);
   const region = regions.peek(start) ?? await regions.locate(start, operation);
   const request = sender.request(SCAN_RAW_ENTRIES, { startKey: start, endKey: end, limit });
   const { kvs } = await sendToLeader(session, region, request, operation);
   if (kvs.some(({ error }) => error !== undefined)) throw new Error("The scan failed");
-  return ROOT_CODING.decodeEntries(kvs);
+  return ROOT_CODEC.decodeEntries(kvs);
 }
 
 /** Reads keys from a new snapshot, checks the GC safe point, and fills a result map and the cache. */

@@ -3,7 +3,7 @@
 
 import type { Client } from "../client/client.ts";
 import type { Codec, PrefixKeyCodec } from "../codec/codec.ts";
-import { ROOT_CODING, subCoding } from "../codec/coding.ts";
+import { ROOT_CODEC, subCodec } from "../codec/coding.ts";
 import { bytes, utf8 } from "../codec/scalars.ts";
 import { structured } from "../codec/structured.ts";
 import { createLayout } from "../expiry/definition.ts";
@@ -62,7 +62,7 @@ export class EntryStore<T> {
     this.#layout = createLayout({ prefix, key: utf8, value: values });
     this.#bytesLayout = {
       ...this.#layout,
-      coding: subCoding(ROOT_CODING, "", { key: utf8, value: bytes }),
+      codec: subCodec(ROOT_CODEC, "", { key: utf8, value: bytes }),
     };
     this.#sweeper = sweepEveryMs === 0
       ? undefined
@@ -120,7 +120,7 @@ export class EntryStore<T> {
     // Encoded before the first await, since the caller may modify a value after the call.
     const encoded = entries.map((entry) => ({
       ...entry,
-      value: this.#layout.coding.values.encode(entry.value),
+      value: this.#layout.codec.values.encode(entry.value),
     }));
     const apply = async (txn: Transaction): Promise<Transaction> => {
       await extraWrites?.(txn);

@@ -246,19 +246,19 @@ class Cursor<V> {
 }
 
 /** Converts the keys of a {@linkcode TypedKeyMap} to and from bytes. Every codec implements it. */
-export interface KeyCoding<K, A = K> {
+export interface KeyMapCodec<K, A = K> {
   encode(key: A): Uint8Array;
   decode(bytes: Uint8Array): K;
 }
 
 /** A {@linkcode KeyMap} with typed keys, compared by their encoding: equal tuples are the same key. */
 export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
-  readonly #coding: KeyCoding<K, A>;
+  readonly #codec: KeyMapCodec<K, A>;
   readonly #map: KeyMap<V>;
 
   /** Wraps `map` without copying it, so changes to either are visible in both. */
-  constructor(coding: KeyCoding<K, A>, map: KeyMap<V> = new KeyMap()) {
-    this.#coding = coding;
+  constructor(codec: KeyMapCodec<K, A>, map: KeyMap<V> = new KeyMap()) {
+    this.#codec = codec;
     this.#map = map;
   }
 
@@ -267,21 +267,21 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
   }
 
   get(key: A): V | undefined {
-    return this.#map.get(this.#coding.encode(key));
+    return this.#map.get(this.#codec.encode(key));
   }
 
   has(key: A): boolean {
-    return this.#map.has(this.#coding.encode(key));
+    return this.#map.has(this.#codec.encode(key));
   }
 
   /** Sets the value; an existing key keeps its position. */
   set(key: A, value: V): this {
-    this.#map.set(this.#coding.encode(key), value);
+    this.#map.set(this.#codec.encode(key), value);
     return this;
   }
 
   delete(key: A): boolean {
-    return this.#map.delete(this.#coding.encode(key));
+    return this.#map.delete(this.#codec.encode(key));
   }
 
   clear(): void {
@@ -289,7 +289,7 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
   }
 
   *keys(): IterableIterator<K> {
-    for (const key of this.#map.keys()) yield this.#coding.decode(key);
+    for (const key of this.#map.keys()) yield this.#codec.decode(key);
   }
 
   values(): IterableIterator<V> {
@@ -297,7 +297,7 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
   }
 
   *entries(): IterableIterator<[K, V]> {
-    for (const [key, value] of this.#map.entries()) yield [this.#coding.decode(key), value];
+    for (const [key, value] of this.#map.entries()) yield [this.#codec.decode(key), value];
   }
 
   forEach(callback: (value: V, key: K, map: ReadonlyKeyMap<V, K, A>) => void): void {

@@ -8,10 +8,10 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   type ByteKeys,
   type ByteValues,
-  type Coding,
+  type EntryCodec,
   type KeyOut,
-  ROOT_CODING,
-  subCoding,
+  ROOT_CODEC,
+  subCodec,
   type ValueOut,
   type ViewCodecs,
 } from "../codec/coding.ts";
@@ -75,7 +75,7 @@ export function createChanges(
   return new ChangesView(
     { load: () => load(dataMode), guard, options: effectiveOptions },
     toRange(range),
-    ROOT_CODING,
+    ROOT_CODEC,
   );
 }
 
@@ -88,29 +88,29 @@ interface ChangesViewDependencies {
 class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements Changes<K, V> {
   readonly #deps: ChangesViewDependencies;
   readonly #range: KeyRange;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
-  constructor(deps: ChangesViewDependencies, range: KeyRange, coding: Coding<K, V>) {
+  constructor(deps: ChangesViewDependencies, range: KeyRange, codec: EntryCodec<K, V>) {
     this.#deps = deps;
     this.#range = range;
-    this.#coding = coding;
+    this.#codec = codec;
   }
 
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): Changes<K2, V2> {
-    const coding = subCoding<K2, V2>(this.#coding, prefix, codecs);
-    const range = intersect(this.#range, toRange({ prefix: coding.prefix }));
+    const codec = subCodec<K2, V2>(this.#codec, prefix, codecs);
+    const range = intersect(this.#range, toRange({ prefix: codec.prefix }));
     if (range === undefined) {
       throw new RangeError("The prefix is outside the change feed's range");
     }
-    return new ChangesView(this.#deps, range, coding);
+    return new ChangesView(this.#deps, range, codec);
   }
 
   [Symbol.asyncIterator](): AsyncIterableIterator<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
     const { load, guard, options } = this.#deps;
-    const coding = this.#coding;
+    const codec = this.#codec;
     return new LazyIterator(guard, async (startSignal) => {
       const { startReader } = await load();
       return startReader([this.#range], options, startSignal);
@@ -121,9 +121,9 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
         startTs: startTs as Timestamp | undefined,
         changes: rows.map(({ key, value, oldValue }) =>
           attachToJson({
-            key: coding.decodeKey(key),
-            value: value && coding.decodeValue(value, key),
-            oldValue: oldValue && coding.decodeValue(oldValue, key),
+            key: codec.decodeKey(key),
+            value: value && codec.decodeValue(value, key),
+            oldValue: oldValue && codec.decodeValue(oldValue, key),
           })
         ),
         cursor,

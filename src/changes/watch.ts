@@ -12,7 +12,7 @@ import { isPrefixInput, keyAfter, type KeyRange, type PrefixInput, toRange } fro
 import { toBytesCopy } from "../bytes/ownership.ts";
 import { describeType, type KeyInput } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
-import { type ByteKeys, type ByteValues, ROOT_CODING, subCoding, type ValueOut } from "../codec/coding.ts";
+import { type ByteKeys, type ByteValues, ROOT_CODEC, subCodec, type ValueOut } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkMethods, checkNames, checkSignal, optionNames } from "../config/checks.ts";
 import { anySignal } from "../observe/lifecycle.ts";
@@ -60,8 +60,8 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
   checkMethods("value", options.value, ["encode", "decode"]);
   const watchTarget = toWatchTarget(target);
   const { value, signal } = options;
-  const coding = subCoding<ByteKeys, V>(ROOT_CODING, "", { value });
-  const decode = (bytes: Uint8Array, key: Uint8Array): ValueOut<V> => coding.decodeValue(bytes, key);
+  const codec = subCodec<ByteKeys, V>(ROOT_CODEC, "", { value });
+  const decode = (bytes: Uint8Array, key: Uint8Array): ValueOut<V> => codec.decodeValue(bytes, key);
   return {
     [Symbol.asyncIterator]: () =>
       new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(

@@ -9,8 +9,8 @@ import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import {
   getStorage,
   type KeyArgument,
-  type KeyCoding,
   type KeyMap,
+  type KeyMapCodec,
   type ReadonlyKeyMap,
   TypedKeyMap,
 } from "../bytes/key_map.ts";
@@ -91,7 +91,7 @@ export type ByteValues = Codec<Uint8Array>;
  * The prefix and codecs of a view. Encoding copies the codec's output, because it may be the caller's array
  * or a buffer that the codec reuses.
  */
-export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
+export class EntryCodec<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
   readonly keys: K;
   readonly values: V;
@@ -100,7 +100,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly #hasByteValues: boolean;
   /** Prepended to the keys in errors. */
   #outerPrefix: Uint8Array = EMPTY;
-  readonly #mapKeys: KeyCoding<KeyOut<K>, KeyIn<K>> = {
+  readonly #mapKeys: KeyMapCodec<KeyOut<K>, KeyIn<K>> = {
     encode: (key) => this.prefix.length === 0 ? this.#encodeRelativeKey(key) : this.encodeKeyPooled(key),
     // Copied, because the map still needs the encoded key for lookups.
     decode: (encoded) => this.#decodeRelativeKey(copyBytes(this.stripPrefix(encoded))),
@@ -115,10 +115,10 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** Returns a copy whose errors report full keys, for data that is read through a view with this prefix. */
-  under(outerPrefix: Uint8Array): Coding<K, V> {
-    const coding = new Coding(this.prefix, this.keys, this.values);
-    coding.#outerPrefix = outerPrefix;
-    return coding;
+  under(outerPrefix: Uint8Array): EntryCodec<K, V> {
+    const codec = new EntryCodec(this.prefix, this.keys, this.values);
+    codec.#outerPrefix = outerPrefix;
+    return codec;
   }
 
   /** Encodes a key, including the view's prefix. */
@@ -280,17 +280,17 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 const EXPECTED_VALUE = 'a Uint8Array or a string, or a view with a codec: sub("", { value: codec.json() })';
 
 /** The coding of a root view: no prefix, byte keys and byte values. */
-export const ROOT_CODING: Coding<ByteKeys, ByteValues> = new Coding<ByteKeys, ByteValues>(
+export const ROOT_CODEC: EntryCodec<ByteKeys, ByteValues> = new EntryCodec<ByteKeys, ByteValues>(
   EMPTY,
   bytes,
   bytes,
 );
 
-export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
-  parent: Coding<KeyCodec<unknown>, Codec<unknown>>,
+export function subCodec<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  parent: EntryCodec<KeyCodec<unknown>, Codec<unknown>>,
   prefix: KeyInput,
   codecs: ViewCodecs<K, V>,
-): Coding<K, V> {
+): EntryCodec<K, V> {
   checkNames("the codecs", codecs, CODEC_NAMES);
   checkMethods("key", codecs.key, ["encode", "decode"]);
   checkMethods("value", codecs.value, ["encode", "decode"]);
@@ -299,7 +299,7 @@ export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   const keys = codecs.key ?? parent.keys as K;
   const values = codecs.value ?? parent.values as V;
   // `concatBytes` copies the prefix, which the caller may modify later.
-  return new Coding(concatBytes(parent.prefix, toBytes(prefix)), keys, values);
+  return new EntryCodec(concatBytes(parent.prefix, toBytes(prefix)), keys, values);
 }
 
 function hasEmptyKeyOrValue({ key, value }: Entry): boolean {

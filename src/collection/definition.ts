@@ -5,7 +5,7 @@ import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { hex } from "../bytes/hex.ts";
 import { describeType, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, ValueOf } from "../codec/codec.ts";
-import { type KeyOut, ROOT_CODING, subCoding } from "../codec/coding.ts";
+import { type KeyOut, ROOT_CODEC, subCodec } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { checkMethods, checkNames, optionNames } from "../config/checks.ts";
 import type { Raw } from "../raw/api.ts";
@@ -92,7 +92,7 @@ export function defineCollection<
         `a "prefix" and an "indexPrefix" of which neither begins with the other`,
     );
   }
-  const coding = subCoding<K, V>(ROOT_CODING, "", { key, value });
+  const coding = subCodec<K, V>(ROOT_CODEC, "", { key, value });
   return new CollectionDefinition<K, V>(
     new Layout({ name, prefix, indexPrefix, coding, specs }),
   );

@@ -5,7 +5,7 @@
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
-import type { Coding } from "../codec/coding.ts";
+import type { EntryCodec } from "../codec/coding.ts";
 import { json } from "../codec/json.ts";
 import { boolean, bytes, float64, int64, uint64, utf8 } from "../codec/scalars.ts";
 import { type Versioning, versioningOf } from "../codec/schema_codec.ts";
@@ -46,7 +46,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly name: string;
   readonly prefix: Uint8Array;
   readonly indexPrefix: Uint8Array;
-  readonly coding: Coding<K, V>;
+  readonly coding: EntryCodec<K, V>;
   readonly specs: readonly IndexSpec[];
   /** Whether the value codec is built in and has no schema, so that decoding never transforms a value. */
   readonly isSchemaless: boolean;

@@ -4,7 +4,7 @@ import { startsWith } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { describeType, toBytes } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import { ROOT_CODING, subCoding } from "../codec/coding.ts";
+import { ROOT_CODEC, subCodec } from "../codec/coding.ts";
 import { checkMethods, checkNames, optionNames } from "../config/checks.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Timestamp } from "../types.ts";
@@ -65,7 +65,7 @@ export function createLayout<K extends KeyCodec<unknown>, V extends Codec<unknow
   return {
     prefix,
     indexPrefix,
-    coding: subCoding<K, V>(ROOT_CODING, "", { key, value }),
+    codec: subCodec<K, V>(ROOT_CODEC, "", { key, value }),
     backdatedAtMs: new Map(),
   };
 }

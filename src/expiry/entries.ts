@@ -4,7 +4,7 @@ import { systemClock } from "../async/time/clock.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import { getInternals } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { Coding, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
+import type { EntryCodec, KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
 import { CALL_OPTION_NAMES, checkNames, checkNumber, optionNames } from "../config/checks.ts";
@@ -30,28 +30,28 @@ export class ExpiringEntries<K extends KeyCodec<unknown>, V extends Codec<unknow
   implements ExpiringReader<K, V> {
   protected readonly layout: ExpiringLayout<K, V>;
   readonly #source: ExpiringSource;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
   /** `root` reads at `ts`; the layout's prefixes are relative to it. */
   constructor(root: ReaderLike, ts: Timestamp, layout: ExpiringLayout<K, V>) {
     const source = new ExpiringSource(root, ts, layout);
-    const coding = layout.coding.under(concatBytes(prefixOfView(root), layout.prefix));
-    super(source, coding);
-    this.#coding = coding;
+    const codec = layout.codec.under(concatBytes(prefixOfView(root), layout.prefix));
+    super(source, codec);
+    this.#codec = codec;
     this.layout = layout;
     this.#source = source;
   }
 
   /** Reads a value together with its expiry time. */
   async getEntry(key: KeyIn<K>, options?: CallOptions): Promise<ExpiringValue<ValueOut<V>> | undefined> {
-    const entryKey = this.#coding.encodeKey(key);
+    const entryKey = this.#codec.encodeKey(key);
     const liveEntry = await this.read(entryKey, options);
     return liveEntry &&
-      { value: this.#coding.decodeValue(liveEntry.value, entryKey), expiresAtMs: liveEntry.expiresAtMs };
+      { value: this.#codec.decodeValue(liveEntry.value, entryKey), expiresAtMs: liveEntry.expiresAtMs };
   }
 
   async expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined> {
-    return (await this.read(this.layout.coding.encodeKey(key), options))?.expiresAtMs;
+    return (await this.read(this.layout.codec.encodeKey(key), options))?.expiresAtMs;
   }
 
   /** The time against which expiry is checked. */
@@ -72,8 +72,8 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
   { key, ...options }: CallOptions & { readonly key: KeyIn<K> },
 ): Promise<ExpiringValue<ValueOut<V>> | undefined> {
   const { prefix } = layout;
-  const coding = layout.coding.under(prefix);
-  const entryKey = coding.encodeKey(key);
+  const codec = layout.codec.under(prefix);
+  const entryKey = codec.encodeKey(key);
   const latestSnapshot = (await client.snapshot({ ts: "latest" })).sub(prefix, { key: bytes, value: bytes });
   const stored = await latestSnapshot.get(entryKey, options);
   if (stored === undefined || stored.length === 0) return undefined;
@@ -81,7 +81,7 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
   try {
     entry = decodeExpiring(stored);
   } catch (error) {
-    throw coding.decodeError(error, { key: entryKey, value: stored });
+    throw codec.decodeError(error, { key: entryKey, value: stored });
   }
   const { value, expiresAtMs } = entry;
   // Use the later of two clocks: the wall clock may lag PD's, and the cluster time estimate stops while the
@@ -92,10 +92,10 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
     // The entry may have been overwritten after the read and before it expired, so read it again.
     if (expiresAtMs <= physicalMsOf(snapshot.ts)) {
       const liveEntry = await new ExpiringEntries(snapshot, snapshot.ts, layout).read(entryKey, options);
-      return liveEntry && { ...liveEntry, value: coding.decodeValue(liveEntry.value, entryKey) };
+      return liveEntry && { ...liveEntry, value: codec.decodeValue(liveEntry.value, entryKey) };
     }
   }
-  return { value: coding.decodeValue(value, entryKey), expiresAtMs };
+  return { value: codec.decodeValue(value, entryKey), expiresAtMs };
 }
 
 export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknown>>
@@ -112,10 +112,10 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
 
   put(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions = {}): void {
     checkNames("the options of the entry", options, EXPIRY_NAMES);
-    const { coding } = this.layout;
+    const { codec } = this.layout;
     const expiresAtMs = this.#resolveExpiry(options);
-    const entryKey = coding.encodeKey(key);
-    this.#write(entryKey, { value: coding.encodeValue(value), expiresAtMs });
+    const entryKey = codec.encodeKey(key);
+    this.#write(entryKey, { value: codec.encodeValue(value), expiresAtMs });
     this.#guardVersion(entryKey);
   }
 
@@ -123,7 +123,7 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
     checkNames("the options of the call", options, TOUCH_NAMES);
     const { ttlMs, expiresAtMs: requestedExpiryMs, ...callOptions } = options;
     const expiresAtMs = this.#resolveExpiry({ ttlMs, expiresAtMs: requestedExpiryMs });
-    const entryKey = this.layout.coding.encodeKey(key);
+    const entryKey = this.layout.codec.encodeKey(key);
     const liveEntry = await this.read(entryKey, callOptions);
     if (liveEntry === undefined) return false;
     if (liveEntry.expiresAtMs !== Infinity) this.#index.delete(indexKeyOf(entryKey, liveEntry.expiresAtMs));
@@ -136,24 +136,24 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
    * called concurrently.
    */
   async replace(key: KeyIn<K>, value: ValueIn<V>, options: ExpiryOptions): Promise<void> {
-    const { coding } = this.layout;
-    const entryKey = coding.encodeKey(key);
-    const entry = { value: coding.encodeValue(value), expiresAtMs: this.#resolveExpiry(options) };
+    const { codec } = this.layout;
+    const entryKey = codec.encodeKey(key);
+    const entry = { value: codec.encodeValue(value), expiresAtMs: this.#resolveExpiry(options) };
     this.#write(entryKey, entry, (await this.read(entryKey))?.expiresAtMs);
     this.#guardVersion(entryKey);
   }
 
   delete(key: KeyIn<K>): void {
     // Leave the index key to the sweeper: finding it would cost a read.
-    const entryKey = this.layout.coding.encodeKey(key);
+    const entryKey = this.layout.codec.encodeKey(key);
     this.#entries.delete(entryKey);
     this.#guardVersion(entryKey);
   }
 
   /** With a schema codec, a blind write must not replace a live entry of a newer schema version. */
   #guardVersion(entryKey: Uint8Array): void {
-    const { layout: { coding }, nowMs } = this;
-    if (!isVersioned(coding.values)) return;
+    const { layout: { codec }, nowMs } = this;
+    if (!isVersioned(codec.values)) return;
     const { core, prefix } = getViewInternals(this.#entries);
     core.guard(concatBytes(prefix, entryKey), (stored, key) => {
       let entry: ExpiringValue;
@@ -163,7 +163,7 @@ export class ExpiringTxnView<K extends KeyCodec<unknown>, V extends Codec<unknow
         // The value is not an expiring entry.
         return;
       }
-      if (entry.expiresAtMs > nowMs) coding.assertNotNewer(entry.value, key);
+      if (entry.expiresAtMs > nowMs) codec.assertNotNewer(entry.value, key);
     });
   }
 

@@ -4,14 +4,14 @@
 import { concatBytes } from "../bytes/concat.ts";
 import { hex } from "../bytes/hex.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { Coding } from "../codec/coding.ts";
+import type { EntryCodec } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 
 export interface ExpiringLayout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
   readonly indexPrefix: Uint8Array;
   /** Encodes keys without the prefix. */
-  readonly coding: Coding<K, V>;
+  readonly codec: EntryCodec<K, V>;
   /**
    * The last time, per shard, at which this process wrote an index key that had already expired. Local
    * sweepers then rescan that shard from its start.

@@ -4,7 +4,7 @@ import { type Clock, systemClock } from "../async/time/clock.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { ALL_KEYS, contains, keyAfter, type KeyRange } from "../bytes/key_range.ts";
-import { ROOT_CODING } from "../codec/coding.ts";
+import { ROOT_CODEC } from "../codec/coding.ts";
 import { bytes } from "../codec/scalars.ts";
 import { Schema } from "../config/schema.ts";
 import {
@@ -134,7 +134,7 @@ function decodeEntry(view: object, entry: Entry): ExpiringValue {
   try {
     return decodeExpiring(entry.value);
   } catch (error) {
-    throw ROOT_CODING.under(prefixOfView(view)).decodeError(error, entry);
+    throw ROOT_CODEC.under(prefixOfView(view)).decodeError(error, entry);
   }
 }
 

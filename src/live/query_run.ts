@@ -7,7 +7,7 @@ import { KeyMap } from "../bytes/key_map.ts";
 import { contains, covers, type KeyRange } from "../bytes/key_range.ts";
 import { redactKey } from "../bytes/redact.ts";
 import type { Client } from "../client/client.ts";
-import { ROOT_CODING } from "../codec/coding.ts";
+import { ROOT_CODEC } from "../codec/coding.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import type { ScanRequest } from "../plan/scan_options.ts";
 import type { ByteSource, PageOpener, ReadNames, ReadValue } from "../plan/typed_reader.ts";
@@ -38,7 +38,7 @@ export function runQuery<T>(
     const source = new GuardedSource(core, ranges);
     let value: T;
     try {
-      value = await callback(new StatementReader(source, ROOT_CODING));
+      value = await callback(new StatementReader(source, ROOT_CODEC));
     } finally {
       source.throwIfFailed();
     }

@@ -5,7 +5,7 @@ import { describeType, type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { LazyIterator } from "../changes/lazy_iterator.ts";
 import { getInternals } from "../client/internals.ts";
 import type { Codec } from "../codec/codec.ts";
-import { type ByteKeys, ROOT_CODING, subCoding } from "../codec/coding.ts";
+import { type ByteKeys, ROOT_CODEC, subCodec } from "../codec/coding.ts";
 import { checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { anySignal } from "../observe/lifecycle.ts";
@@ -29,7 +29,7 @@ import { LogWriters } from "./writer.ts";
 export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log<V> {
   const { prefix, windowMs } = DEFINITION_SCHEMA.read("the options of the log", options);
   const layout: LogLayout<V> = {
-    coding: subCoding<ByteKeys, V>(ROOT_CODING, prefix, { value: options.value }),
+    codec: subCodec<ByteKeys, V>(ROOT_CODEC, prefix, { value: options.value }),
     windowMs,
   };
   const writers = new LogWriters(layout);
@@ -37,7 +37,7 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
     if (typeof client?.snapshot !== "function") {
       throw new TypeError(`Cannot use ${describeType(client)} to read or trim a log: expected a client`);
     }
-    return { client, layout, prefix: concatBytes(within, layout.coding.prefix) };
+    return { client, layout, prefix: concatBytes(within, layout.codec.prefix) };
   };
   return {
     in: (txn) => writers.bind(txn),

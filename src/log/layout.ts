@@ -4,14 +4,14 @@
 import { concatBytes } from "../bytes/concat.ts";
 import { describeType } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
-import type { ByteKeys, Coding, ValueIn, ValueOut } from "../codec/coding.ts";
+import type { ByteKeys, EntryCodec, ValueIn, ValueOut } from "../codec/coding.ts";
 import * as schema from "../config/schema.ts";
 import { TikvError } from "../errors.ts";
 import type { Entry, Timestamp } from "../types.ts";
 
 export interface LogLayout<V extends Codec<unknown>> {
   /** Holds the log's prefix and value codec. */
-  readonly coding: Coding<ByteKeys, V>;
+  readonly codec: EntryCodec<ByteKeys, V>;
   readonly windowMs: number;
 }
 
@@ -55,18 +55,18 @@ export function decodeHeader(header: Uint8Array): number {
 }
 
 export function encodeEntry<V extends Codec<unknown>>(
-  { coding }: LogLayout<V>,
+  { codec }: LogLayout<V>,
   value: ValueIn<V>,
 ): Uint8Array {
-  return concatBytes(Uint8Array.of(VERSION), coding.borrowValue(value));
+  return concatBytes(Uint8Array.of(VERSION), codec.borrowValue(value));
 }
 
 export function decodeEntry<V extends Codec<unknown>>(
-  { coding }: LogLayout<V>,
+  { codec }: LogLayout<V>,
   { key, value: stored }: Entry,
 ): ValueOut<V> {
   if (stored[0] !== VERSION) throw formatError("entry");
-  return coding.decodeValue(stored.subarray(1), key);
+  return codec.decodeValue(stored.subarray(1), key);
 }
 
 function formatError(recordType: string): TikvError {

@@ -44,8 +44,8 @@ export class LogWriters<V extends Codec<unknown>> {
     if (core.pipeline !== undefined) {
       throw new TikvError("misuse", 'Cannot append to a log: the transaction was begun with "pipelined"');
     }
-    const { coding, windowMs } = this.#layout;
-    const logPrefix = concatBytes(internals.prefix, coding.prefix);
+    const { codec, windowMs } = this.#layout;
+    const logPrefix = concatBytes(internals.prefix, codec.prefix);
     const prefix = concatBytes(logPrefix, ENTRY_PREFIX);
     assertKeySize(core.txn.session.settings, concatBytes(prefix, new Uint8Array(VERSIONSTAMP_BYTES)), "txn");
     const prepare = (): Promise<void> => this.#checkOnce(core.txn, logPrefix);

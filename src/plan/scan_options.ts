@@ -6,7 +6,7 @@ import { EMPTY } from "../bytes/concat.ts";
 import { contains, intersect, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { Coding, KeyIn, ViewRange } from "../codec/coding.ts";
+import type { EntryCodec, KeyIn, ViewRange } from "../codec/coding.ts";
 import { type CursorScope, decodeCursor } from "./cursor.ts";
 
 /** Options for a scan; `K` is the input type of keys. */
@@ -94,18 +94,18 @@ export interface ScanRequest extends CheckedScan {
 
 /** Encodes the range of a scan, and removes the part before `after` or `cursor`. */
 export function remainingRange<K extends KeyCodec<unknown>>(
-  coding: Coding<K, Codec<unknown>>,
+  codec: EntryCodec<K, Codec<unknown>>,
   range: ViewRange<K>,
   { after, cursor, reverse }: Partial<Pick<CheckedScan, "after" | "cursor">> & Pick<CheckedScan, "reverse">,
 ): { readonly remaining: KeyRange; readonly scope: CursorScope } {
-  const scope = { ...NO_PRETENURE, range: coding.encodeRange(range), isReverse: reverse };
+  const scope = { ...NO_PRETENURE, range: codec.encodeRange(range), isReverse: reverse };
   const hasCursor = cursor !== undefined && cursor !== null;
   if (after !== undefined) {
     if (hasCursor) throw new TypeError('Cannot use "after" and "cursor" together: expected one of them');
-    return { remaining: rangeAfter(coding.encodeKey(after as KeyIn<K>), scope), scope };
+    return { remaining: rangeAfter(codec.encodeKey(after as KeyIn<K>), scope), scope };
   }
   if (!hasCursor) return { remaining: scope.range, scope };
-  const key = coding.addPrefix(decodeCursor(scope, cursor));
+  const key = codec.addPrefix(decodeCursor(scope, cursor));
   // A forged cursor must not escape the range.
   if (!contains(scope.range, key)) {
     throw new RangeError('Cannot use "cursor": its key is outside of the range');

@@ -9,7 +9,7 @@ import type { KeyRange } from "../bytes/key_range.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   checkIterable,
-  type Coding,
+  type EntryCodec,
   type KeyIn,
   type KeyOut,
   type ValueOut,
@@ -92,18 +92,18 @@ const PREFIX: unique symbol = Symbol.for("@tikv/client/prefix");
 /** Applies a view's prefix and codecs to a source. The public interfaces document the methods. */
 export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly #source: ByteSource;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
-  constructor(source: ByteSource, coding: Coding<K, V>) {
+  constructor(source: ByteSource, codec: EntryCodec<K, V>) {
     this.#source = source;
-    this.#coding = coding;
+    this.#codec = codec;
   }
 
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
     const name = this.#source.names.get;
     return this.#call(name, async () => {
-      const result = await this.#source.get(this.#coding.encodeKeyPooled(key), name, options);
-      return result === undefined ? undefined : this.#coding.decodeValueOf(valueBytes(result), key);
+      const result = await this.#source.get(this.#codec.encodeKeyPooled(key), name, options);
+      return result === undefined ? undefined : this.#codec.decodeValueOf(valueBytes(result), key);
     });
   }
 
@@ -111,34 +111,33 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const name = this.#source.names.has;
     return this.#call(
       name,
-      async () => await this.#source.get(this.#coding.encodeKeyPooled(key), name, options) !== undefined,
+      async () => await this.#source.get(this.#codec.encodeKeyPooled(key), name, options) !== undefined,
     );
   }
 
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
     const source = this.#source;
-    const coding = this.#coding;
+    const codec = this.#codec;
     return this.#call(source.names.batchGet, async () => {
       const result = await source.batchGet(
         checkIterable(keys, "keys"),
-        (key) => coding.encodeKeyPooled(key),
+        (key) => codec.encodeKeyPooled(key),
         options,
       );
-      return await coding.decodeMap(
+      return await codec.decodeMap(
         result,
-        (value, key) => coding.decodeValue(valueBytes(value), key),
+        (value, key) => codec.decodeValue(valueBytes(value), key),
         source.clock,
       );
     });
   }
 
   scan(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    return this.#scan({ range, options, isKeysOnly: false }, (page) => this.#coding.decodeEntries(page));
+    return this.#scan({ range, options, isKeysOnly: false }, (page) => this.#codec.decodeEntries(page));
   }
 
   scanKeys(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>> {
-    const decode = (page: readonly Entry[]): KeyOut<K>[] =>
-      page.map(({ key }) => this.#coding.decodeKey(key));
+    const decode = (page: readonly Entry[]): KeyOut<K>[] => page.map(({ key }) => this.#codec.decodeKey(key));
     return this.#scan({ range, options, isKeysOnly: true }, decode);
   }
 
@@ -146,7 +145,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const source = this.#source;
     const name = source.names.count;
     return this.#call(name, async () => {
-      const encodedRange = this.#coding.encodeRange(range);
+      const encodedRange = this.#codec.encodeRange(range);
       const storeCount = await source.count(encodedRange, options);
       if (storeCount !== undefined) return storeCount;
       const scan = {
@@ -172,7 +171,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const source = this.#source;
     const name = isKeysOnly ? source.names.scanKeys : source.names.scan;
     const scanOptions = checkScanOptions(options, source.scanOptions);
-    const { remaining, scope } = remainingRange(this.#coding, range, scanOptions);
+    const { remaining, scope } = remainingRange(this.#codec, range, scanOptions);
     const openPages = source.scan({ ...scanOptions, name, range: remaining, isKeysOnly });
     const { limit } = scanOptions;
     return new ScanResult((timing) => mapEach(openPages(limit, timing), decode), {
@@ -184,7 +183,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         // Read one extra entry to detect whether there is another page.
         for await (const page of openPages(limit + 1, "on-demand")) entries.push(...page);
         const last = entries.length > limit ? entries[limit - 1] : undefined;
-        const cursor = last && encodeCursor(scope, this.#coding.stripPrefix(last.key));
+        const cursor = last && encodeCursor(scope, this.#codec.stripPrefix(last.key));
         return { items: [...decode(entries.slice(0, limit))], cursor };
       },
     });
@@ -198,7 +197,7 @@ export class TypedReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   static {
     Object.defineProperty(this.prototype, PREFIX, {
       get(this: TypedReader<KeyCodec<unknown>, Codec<unknown>>): Uint8Array {
-        return this.#coding.prefix;
+        return this.#codec.prefix;
       },
     });
   }

@@ -5,7 +5,7 @@
 
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { Coding, KeyIn, ValueOut } from "../codec/coding.ts";
+import type { EntryCodec, KeyIn, ValueOut } from "../codec/coding.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { noopObserver } from "../observe/events.ts";
 import { sendToKey, type Session } from "../plan/dispatch.ts";
@@ -28,13 +28,13 @@ export function canGetDirectly(session: Session): boolean {
 /** Requires {@linkcode canGetDirectly}. */
 export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   scope: RawScope,
-  coding: Coding<K, V>,
+  codec: EntryCodec<K, V>,
   inputKey: KeyIn<K>,
   options: CallOptions | undefined,
 ): Promise<ValueOut<V> | undefined> {
   const { session, session: { routing }, defaults } = scope;
   const sender = routing.sender as RegionSender;
-  const key = coding.encodeKeyPooled(inputKey);
+  const key = codec.encodeKeyPooled(inputKey);
   checkCallOptions(options);
   assertKeySize(session.settings, key);
   let value: Uint8Array | undefined;
@@ -67,5 +67,5 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
   } finally {
     session.running?.leave();
   }
-  return value === undefined ? undefined : coding.decodeValueOf(value, inputKey);
+  return value === undefined ? undefined : codec.decodeValueOf(value, inputKey);
 }

@@ -4,7 +4,7 @@ import { EMPTY } from "../bytes/concat.ts";
 import type { Clock } from "../async/time/clock.ts";
 import { encodeAll, type EncodedItems } from "../async/time/time_slice.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import { checkIterable, type Coding, type KeyIn, type ValueIn } from "../codec/coding.ts";
+import { checkIterable, type EntryCodec, type KeyIn, type ValueIn } from "../codec/coding.ts";
 import { checkNames } from "../config/checks.ts";
 import type { PutEntry } from "./api.ts";
 import type { RawBatchEntry } from "./batch.ts";
@@ -16,20 +16,20 @@ import { assertEntrySize, type RawScope } from "./scope.ts";
 /** Encodes a view's keys and values and checks their size limits. */
 export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly #scope: RawScope;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
-  constructor(scope: RawScope, coding: Coding<K, V>) {
+  constructor(scope: RawScope, codec: EntryCodec<K, V>) {
     this.#scope = scope;
-    this.#coding = coding;
+    this.#codec = codec;
   }
 
   key(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#scope.session.settings, this.#coding.encodeKey(key));
+    return assertKeySize(this.#scope.session.settings, this.#codec.encodeKey(key));
   }
 
   /** Encodes a key into a short-lived buffer that must not outlive the call. */
   transientKey(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#scope.session.settings, this.#coding.encodeKeyPooled(key));
+    return assertKeySize(this.#scope.session.settings, this.#codec.encodeKeyPooled(key));
   }
 
   keys(keys: Iterable<KeyIn<K>>): EncodedItems<Uint8Array> {
@@ -38,11 +38,11 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   /** Encodes an entry into short-lived buffers that must not outlive the call. */
   entry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): PointEntry {
-    const coding = this.#coding;
+    const codec = this.#codec;
     const entry = {
       ...EMPTY_ENTRY,
-      key: coding.encodeKeyPooled(key),
-      value: coding.encodeValuePooled(value),
+      key: codec.encodeKeyPooled(key),
+      value: codec.encodeValuePooled(value),
       ttl,
     };
     assertEntrySize(this.#scope, entry.key, entry.value);
@@ -74,7 +74,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   #batchEntry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): RawBatchEntry {
-    const text = this.#coding.textOf(value);
+    const text = this.#codec.textOf(value);
     if (text === undefined) return this.entry(key, value, ttl);
     const encodedKey = this.transientKey(key);
     // A UTF-16 code unit encodes to at most 3 bytes; the factor 4 leaves room for TiKV's overhead. Strings

@@ -8,10 +8,10 @@ import {
   type ByteKeys,
   type ByteValues,
   checkIterable,
-  type Coding,
+  type EntryCodec,
   type KeyIn,
-  ROOT_CODING,
-  subCoding,
+  ROOT_CODEC,
+  subCodec,
   type ValueIn,
   type ValueOut,
   type ViewCodecs,
@@ -29,33 +29,33 @@ import { deriveScope, type RawScope, rootScope, runCall, type ViewOptions } from
 import { BaseView } from "./view.ts";
 
 export function createRaw(session: Session, defaults: CallOptions = {}): Raw {
-  return new NonAtomicView<ByteKeys, ByteValues>(rootScope(session, defaults), ROOT_CODING);
+  return new NonAtomicView<ByteKeys, ByteValues>(rootScope(session, defaults), ROOT_CODEC);
 }
 
 class NonAtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends BaseView<K, V>
   implements Raw<K, V> {
   readonly #scope: RawScope;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
-  constructor(scope: RawScope, coding: Coding<K, V>) {
-    super(scope, coding);
+  constructor(scope: RawScope, codec: EntryCodec<K, V>) {
+    super(scope, codec);
     this.#scope = scope;
-    this.#coding = coding;
+    this.#codec = codec;
   }
 
   atomic(): AtomicRaw<K, V> {
-    return new AtomicView({ ...this.#scope, isAtomic: true }, this.#coding);
+    return new AtomicView({ ...this.#scope, isAtomic: true }, this.#codec);
   }
 
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): Raw<K2, V2> {
-    return new NonAtomicView(this.#scope, subCoding<K2, V2>(this.#coding, prefix, codecs));
+    return new NonAtomicView(this.#scope, subCodec<K2, V2>(this.#codec, prefix, codecs));
   }
 
   with(options: ViewOptions): Raw<K, V> {
-    return new NonAtomicView(deriveScope(this.#scope, options), this.#coding);
+    return new NonAtomicView(deriveScope(this.#scope, options), this.#codec);
   }
 
   columnFamily(name: string): Raw<K, V> {
@@ -79,7 +79,7 @@ class NonAtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> exten
     const { data, version } = request;
     const ranges = Array.from(
       checkIterable(request.ranges, "ranges"),
-      (range) => this.#coding.encodeRange(range),
+      (range) => this.#codec.encodeRange(range),
     );
     const dataCopy = deepCopy(data);
     const encodePayload = (regionRanges: readonly KeyRange[]): Uint8Array =>
@@ -94,12 +94,12 @@ class NonAtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> exten
 class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends BaseView<K, V>
   implements AtomicRaw<K, V> {
   readonly #scope: RawScope;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
-  constructor(scope: RawScope, coding: Coding<K, V>) {
-    super(scope, coding);
+  constructor(scope: RawScope, codec: EntryCodec<K, V>) {
+    super(scope, codec);
     this.#scope = scope;
-    this.#coding = coding;
+    this.#codec = codec;
   }
 
   async compareAndSwap(key: KeyIn<K>, swap: Swap<V>, options?: CallOptions): Promise<SwapResult<V>> {
@@ -136,7 +136,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
 
   async increment(key: KeyIn<K>, by?: CountOf<V>, options?: PutOptions): Promise<CountOf<V>> {
     const ttl = checkPutOptions(options, this.#scope.ttl);
-    const step = resolveDelta(by, (value) => this.#coding.encodeValue(value));
+    const step = resolveDelta(by, (value) => this.#codec.encodeValue(value));
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => addToCounter(value, step) as ValueIn<V>;
     return await this.#update("raw.increment", { key, ttl, change }, options) as CountOf<V>;
   }
@@ -147,7 +147,7 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     if (ttlSeconds === undefined && ttl === 0n) {
       throw new TypeError('Cannot touch the key: expected "ttlSeconds", or a view that has one');
     }
-    const encodedKey = new ViewEncoder(this.#scope, this.#coding).key(key);
+    const encodedKey = new ViewEncoder(this.#scope, this.#codec).key(key);
     return await runCall(this.#scope, "raw.touch", {
       options,
       work: (operation) => touchValue(this.#scope, { key: encodedKey, ttl }, operation),
@@ -158,11 +158,11 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): AtomicRaw<K2, V2> {
-    return new AtomicView(this.#scope, subCoding<K2, V2>(this.#coding, prefix, codecs));
+    return new AtomicView(this.#scope, subCodec<K2, V2>(this.#codec, prefix, codecs));
   }
 
   with(options: ViewOptions): AtomicRaw<K, V> {
-    return new AtomicView(deriveScope(this.#scope, options), this.#coding);
+    return new AtomicView(deriveScope(this.#scope, options), this.#codec);
   }
 
   columnFamily(name: string): AtomicRaw<K, V> {
@@ -178,21 +178,21 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     },
     options: CallOptions | undefined,
   ): Promise<ValueOut<V> | undefined> {
-    const coding = this.#coding;
-    const encodedKey = new ViewEncoder(this.#scope, coding).key(key);
+    const codec = this.#codec;
+    const encodedKey = new ViewEncoder(this.#scope, codec).key(key);
     const updateBytes = async (current: Uint8Array | undefined): Promise<Uint8Array | undefined> => {
       const callbackResult = change(
-        current === undefined ? undefined : coding.decodeValue(current, encodedKey),
+        current === undefined ? undefined : codec.decodeValue(current, encodedKey),
       );
       // Copy a `Uint8Array` result without awaiting first: a concurrent callback may reuse the same buffer.
       const value = ArrayBuffer.isView(callbackResult) ? callbackResult as Changed<V> : await callbackResult;
-      return value === undefined ? undefined : coding.encodeValue(value);
+      return value === undefined ? undefined : codec.encodeValue(value);
     };
     const value = await runCall(this.#scope, name, {
       options,
       work: (operation) => updateValue(this.#scope, { key: encodedKey, ttl, change: updateBytes }, operation),
     });
-    return value === undefined ? undefined : coding.decodeValue(value, encodedKey);
+    return value === undefined ? undefined : codec.decodeValue(value, encodedKey);
   }
 
   async #swap(
@@ -200,15 +200,15 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     { key, swap, ttl }: { readonly key: KeyIn<K>; readonly swap: Swap<V>; readonly ttl: bigint },
     options: CallOptions | undefined,
   ): Promise<SwapResult<V>> {
-    const entry = new ViewEncoder(this.#scope, this.#coding).entry(key, swap.value, ttl);
-    const expect = swap.expect === null ? undefined : this.#coding.encodeValue(swap.expect);
+    const entry = new ViewEncoder(this.#scope, this.#codec).entry(key, swap.value, ttl);
+    const expect = swap.expect === null ? undefined : this.#codec.encodeValue(swap.expect);
     const { isSwapped, previous } = await runCall(this.#scope, name, {
       options,
       work: (operation) => compareAndSwap(this.#scope, { ...entry, expect }, operation),
     });
     return {
       swapped: isSwapped,
-      previous: previous === undefined ? undefined : this.#coding.decodeValueOf(previous, key),
+      previous: previous === undefined ? undefined : this.#codec.decodeValueOf(previous, key),
     };
   }
 }

@@ -18,7 +18,7 @@ import { Semaphore } from "../async/sync/semaphore.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { hex } from "../bytes/hex.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
-import type { Coding } from "../codec/coding.ts";
+import type { EntryCodec } from "../codec/coding.ts";
 import { newerVersionError } from "../codec/schema_codec.ts";
 import { UndeterminedError } from "../errors.ts";
 import { getValues } from "./batch.ts";
@@ -34,7 +34,7 @@ import {
 import type { RawScope } from "./scope.ts";
 
 export interface VersionedView extends RawScope {
-  readonly coding: Coding<KeyCodec<unknown>, Codec<unknown>>;
+  readonly codec: EntryCodec<KeyCodec<unknown>, Codec<unknown>>;
 }
 
 /** Throws a `DecodeError` if one of the keys has a value of a newer version. */
@@ -45,7 +45,7 @@ export async function checkVersions(
 ): Promise<void> {
   for (let from = 0; from < keys.length; from += BATCH_KEYS) {
     for (const [key, stored] of await getValues(view, keys.slice(from, from + BATCH_KEYS), operation)) {
-      view.coding.assertNotNewer(stored, key);
+      view.codec.assertNotNewer(stored, key);
     }
   }
 }
@@ -69,7 +69,7 @@ class PutQueue extends Semaphore {
 }
 
 async function putQueued(view: VersionedView, entry: PointEntry, operation: Operation): Promise<void> {
-  const { coding, columnFamily = "", session: { settings } } = view;
+  const { codec, columnFamily = "", session: { settings } } = view;
   const queues = QUEUES.get(settings) ?? new Map<string, PutQueue>();
   const id = `${columnFamily}/${hex(entry.key)}`;
   const queue = queues.get(id) ?? new PutQueue(1);
@@ -82,7 +82,7 @@ async function putQueued(view: VersionedView, entry: PointEntry, operation: Oper
       try {
         const { written, latest } = queue;
         if (written && written.turn > turn && newerVersionError(written.codec, entry.value) === undefined) {
-          return coding.assertNotNewer(written.replaced, entry.key);
+          return codec.assertNotNewer(written.replaced, entry.key);
         }
         // Requeues behind the latest put, but only once per write, because that put may have failed.
         if (turn < latest && yieldedAfter !== (written?.turn ?? 0)) {
@@ -93,7 +93,7 @@ async function putQueued(view: VersionedView, entry: PointEntry, operation: Oper
           key: entry.key,
           swap: (expect) => swapVersioned(view, { ...entry, expect }, operation),
         }, operation);
-        queue.written = { turn, codec: coding.values, replaced };
+        queue.written = { turn, codec: codec.values, replaced };
         return;
       } finally {
         permit.release();
@@ -113,7 +113,7 @@ async function swapVersioned(
   swap: SwapRequest,
   operation: Operation,
 ): Promise<SwapResponse> {
-  view.coding.assertNotNewer(swap.expect, swap.key);
+  view.codec.assertNotNewer(swap.expect, swap.key);
   const response = await compareAndSwap(view, { ...swap, command: RETRIED_SWAP }, operation);
   const { isSwapped, previous } = response;
   if (isSwapped || operation.pastUncertainty === undefined) return response;

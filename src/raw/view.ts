@@ -4,7 +4,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import {
   checkIterable,
-  type Coding,
+  type EntryCodec,
   type KeyIn,
   type KeyOut,
   type ValueIn,
@@ -39,22 +39,22 @@ import { checkVersions, putVersioned, type VersionedView } from "./versioned_wri
 export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements RawView<K, V> {
   readonly #scope: RawScope;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
   readonly #encoder: ViewEncoder<K, V>;
   /** Undefined unless the value codec has a schema. */
   readonly #versioned: VersionedView | undefined;
 
-  constructor(scope: RawScope, coding: Coding<K, V>) {
-    super(new RawSource(scope), coding);
+  constructor(scope: RawScope, codec: EntryCodec<K, V>) {
+    super(new RawSource(scope), codec);
     this.#scope = scope;
-    this.#coding = coding;
-    this.#encoder = new ViewEncoder(scope, coding);
-    this.#versioned = isVersioned(coding.values) ? { ...scope, coding } : undefined;
+    this.#codec = codec;
+    this.#encoder = new ViewEncoder(scope, codec);
+    this.#versioned = isVersioned(codec.values) ? { ...scope, codec } : undefined;
   }
 
   override get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
     return canGetDirectly(this.#scope.session)
-      ? getDirectly(this.#scope, this.#coding, key, options)
+      ? getDirectly(this.#scope, this.#codec, key, options)
       : super.get(key, options);
   }
 
@@ -129,7 +129,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   async deleteRange(range: ViewRange<K>, options?: CallOptions): Promise<void> {
     checkCallOptions(options);
     rejectUndefinedBounds(range);
-    const encoded = this.#coding.encodeRange(range);
+    const encoded = this.#codec.encodeRange(range);
     await runCall(this.#scope, "raw.deleteRange", {
       options,
       work: (operation) => deleteRange(this.#scope, encoded, operation),
@@ -145,12 +145,12 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]> {
     const results = await this.#batchScan(ranges, options, false);
-    return results.map((entries) => [...this.#coding.decodeEntries(entries)]);
+    return results.map((entries) => [...this.#codec.decodeEntries(entries)]);
   }
 
   async batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]> {
     const results = await this.#batchScan(ranges, options, true);
-    return results.map((entries) => entries.map(({ key }) => this.#coding.decodeKey(key)));
+    return results.map((entries) => entries.map(({ key }) => this.#codec.decodeKey(key)));
   }
 
   async checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum> {
@@ -161,7 +161,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         "Cannot checksum a column family: only the default one is supported",
       );
     }
-    const encoded = this.#coding.encodeRange(range);
+    const encoded = this.#codec.encodeRange(range);
     return await runCall(this.#scope, "raw.checksum", {
       options,
       work: (operation) => computeChecksum(this.#scope, encoded, operation),
@@ -193,7 +193,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const scanOptions = checkBatchScanOptions(options);
     const scans = Array.from(
       checkIterable(ranges, "ranges"),
-      (range) => ({ ...scanOptions, name, range: this.#coding.encodeRange(range), isKeysOnly }),
+      (range) => ({ ...scanOptions, name, range: this.#codec.encodeRange(range), isKeysOnly }),
     );
     return runCall(this.#scope, name, {
       options,

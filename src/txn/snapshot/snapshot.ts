@@ -8,11 +8,11 @@ import {
   type ByteKeys,
   type ByteValues,
   checkIterable,
-  type Coding,
+  type EntryCodec,
   type KeyIn,
   type KeyOut,
-  ROOT_CODING,
-  subCoding,
+  ROOT_CODEC,
+  subCodec,
   type ValueOut,
   type ViewCodecs,
   type ViewRange,
@@ -153,7 +153,7 @@ export async function openSnapshot(
       if (pendingPrepare !== undefined) await pendingPrepare;
       return new SnapshotView<ByteKeys, ByteValues>(
         new SnapshotViewSource(reads, snapshotDefaults),
-        ROOT_CODING,
+        ROOT_CODEC,
       );
     },
   );
@@ -162,12 +162,12 @@ export async function openSnapshot(
 class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements Snapshot<K, V> {
   readonly #source: SnapshotViewSource;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
-  constructor(source: SnapshotViewSource, coding: Coding<K, V>) {
-    super(source, coding);
+  constructor(source: SnapshotViewSource, codec: EntryCodec<K, V>) {
+    super(source, codec);
     this.#source = source;
-    this.#coding = coding;
+    this.#codec = codec;
   }
 
   get ts(): Timestamp {
@@ -178,22 +178,22 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     key: KeyIn<K>,
     options?: CallOptions,
   ): Promise<VersionedValue<ValueOut<V>> | undefined> {
-    const encodedKey = this.#coding.encodeKeyPooled(key);
+    const encodedKey = this.#codec.encodeKeyPooled(key);
     const result = await this.#source.get(encodedKey, "snapshot.getVersioned", options, WITH_COMMIT_TS);
     return result === undefined
       ? undefined
-      : toVersionedValue(this.#coding.decodeValueOf(result.value, key), result);
+      : toVersionedValue(this.#codec.decodeValueOf(result.value, key), result);
   }
 
   async batchGetVersioned(
     keys: Iterable<KeyIn<K>>,
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>> {
-    const encode = (key: KeyIn<K>): Uint8Array => this.#coding.encodeKeyPooled(key);
+    const encode = (key: KeyIn<K>): Uint8Array => this.#codec.encodeKeyPooled(key);
     const result = await this.#source.batchGet(checkIterable(keys, "keys"), encode, options, WITH_COMMIT_TS);
-    return await this.#coding.decodeMap(
+    return await this.#codec.decodeMap(
       result,
-      (entry, key) => toVersionedValue(this.#coding.decodeValue(entry.value, key), entry),
+      (entry, key) => toVersionedValue(this.#codec.decodeValue(entry.value, key), entry),
       this.#source.clock,
     );
   }
@@ -202,13 +202,13 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): Snapshot<K2, V2> {
-    return new SnapshotView(this.#source, subCoding<K2, V2>(this.#coding, prefix, codecs));
+    return new SnapshotView(this.#source, subCodec<K2, V2>(this.#codec, prefix, codecs));
   }
 
   with(options: CallOptions): Snapshot<K, V> {
     checkNames("the options of a view", options, CALL_OPTION_NAMES);
     const { reads, defaults } = this.#source;
-    return new SnapshotView(new SnapshotViewSource(reads, mergeCallOptions(defaults, options)), this.#coding);
+    return new SnapshotView(new SnapshotViewSource(reads, mergeCallOptions(defaults, options)), this.#codec);
   }
 
   at(ts: Timestamp): Snapshot<K, V> {
@@ -218,7 +218,7 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
       throw new RangeError('Reads at "latest" must go to the leader: follower reads need a fixed timestamp');
     }
     const reads = new SnapshotReads(deps, checkedTs, settings);
-    return new SnapshotView(new SnapshotViewSource(reads, defaults), this.#coding);
+    return new SnapshotView(new SnapshotViewSource(reads, defaults), this.#codec);
   }
 }
 

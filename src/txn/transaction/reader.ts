@@ -5,7 +5,7 @@ import type { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
-import { type Coding, subCoding, type ViewCodecs } from "../../codec/coding.ts";
+import { type EntryCodec, subCodec, type ViewCodecs } from "../../codec/coding.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import { assertKeySize } from "../../plan/size_limits.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
@@ -100,19 +100,19 @@ export class TransactionSource implements ByteSource {
 export class StatementReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements Reader<K, V> {
   readonly #source: ByteSource;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
 
-  constructor(source: ByteSource, coding: Coding<K, V>) {
-    super(source, coding);
+  constructor(source: ByteSource, codec: EntryCodec<K, V>) {
+    super(source, codec);
     this.#source = source;
-    this.#coding = coding;
+    this.#codec = codec;
   }
 
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): Reader<K2, V2> {
-    return new StatementReader(this.#source, subCoding<K2, V2>(this.#coding, prefix, codecs));
+    return new StatementReader(this.#source, subCodec<K2, V2>(this.#codec, prefix, codecs));
   }
 }
 

@@ -9,11 +9,11 @@ import {
   type ByteKeys,
   type ByteValues,
   checkIterable,
-  type Coding,
+  type EntryCodec,
   type KeyIn,
   type KeyOut,
-  ROOT_CODING,
-  subCoding,
+  ROOT_CODEC,
+  subCodec,
   type ValueIn,
   type ValueOut,
   type ViewCodecs,
@@ -62,7 +62,7 @@ import {
  */
 export function createTransactionView(core: TransactionCore, handle: object = {}): Transaction {
   return new TransactionView<ByteKeys, ByteValues>(core, {
-    coding: ROOT_CODING,
+    codec: ROOT_CODEC,
     handle,
     isUnvalidated: false,
   });
@@ -80,22 +80,22 @@ export function putEmpty(txn: Transaction, key: Uint8Array): void {
 class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends TypedReader<K, V>
   implements Transaction<K, V>, CompositeCallHost {
   readonly #core: TransactionCore;
-  readonly #coding: Coding<K, V>;
+  readonly #codec: EntryCodec<K, V>;
   /** Shared by all views; see `createTransactionView()`. */
   readonly #handle: object;
   readonly #isUnvalidated: boolean;
 
   constructor(
     core: TransactionCore,
-    { coding, handle, isUnvalidated }: {
-      readonly coding: Coding<K, V>;
+    { codec, handle, isUnvalidated }: {
+      readonly codec: EntryCodec<K, V>;
       readonly handle: object;
       readonly isUnvalidated: boolean;
     },
   ) {
-    super(new TransactionSource(core, { ...NO_PRETENURE, writes: core.buffer, isUnvalidated }), coding);
+    super(new TransactionSource(core, { ...NO_PRETENURE, writes: core.buffer, isUnvalidated }), codec);
     this.#core = core;
-    this.#coding = coding;
+    this.#codec = codec;
     this.#handle = handle;
     this.#isUnvalidated = isUnvalidated;
   }
@@ -149,14 +149,14 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   put(key: KeyIn<K>, value: ValueIn<V>, options?: undefined): void {
     // In untyped code, a raw option such as `ttlSeconds` would otherwise be silently ignored.
     if (options !== undefined) throw optionsError(options);
-    putKey(this.#core, this.#encodeKeyPooled(key), this.#coding.borrowValue(value));
+    putKey(this.#core, this.#encodeKeyPooled(key), this.#codec.borrowValue(value));
     this.#guardVersion(key);
   }
 
   insert(key: KeyIn<K>, value: ValueIn<V>, options: InsertOptions = {}): void {
     checkNames("the options of the insert", options, INSERT_OPTION_NAMES);
     const isLazy = checkBoolean("lazy", options.lazy ?? false);
-    insertKey(this.#core, { key: this.#encodeKey(key), value: this.#coding.borrowValue(value), isLazy });
+    insertKey(this.#core, { key: this.#encodeKey(key), value: this.#codec.borrowValue(value), isLazy });
   }
 
   delete(key: KeyIn<K>): void {
@@ -188,7 +188,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       const encoded = this.#encodeKey(key);
       const locked = await this.#lock(name, { keys: [encoded], resultKind: "values", options });
       const value = locked.get(encoded)?.value;
-      return value === undefined ? undefined : this.#coding.decodeValue(value, encoded);
+      return value === undefined ? undefined : this.#codec.decodeValue(value, encoded);
     });
   }
 
@@ -240,7 +240,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       });
       const call = { signal, timeoutMs };
       const checked = checkScanOptions({ ...call, after, reverse });
-      const { remaining } = remainingRange(this.#coding, range, checked);
+      const { remaining } = remainingRange(this.#codec, range, checked);
       const openPages = scanTransaction(
         this.#core,
         { ...checked, name, range: remaining, isKeysOnly: true },
@@ -256,7 +256,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           for (const key of keys) {
             const value = locked.get(key)?.value;
             if (value === undefined) continue;
-            results.push({ key: this.#coding.decodeKey(key), value: this.#coding.decodeValue(value, key) });
+            results.push({ key: this.#codec.decodeKey(key), value: this.#codec.decodeValue(value, key) });
           }
         }
         if (results.length >= limit) break;
@@ -275,7 +275,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   increment(key: KeyIn<K>, by?: CountOf<V>, options?: UpdateOptions): Promise<CountOf<V>> {
     const change = (value: ValueOut<V> | undefined): ValueIn<V> => {
-      const step = resolveDelta(by, (value) => this.#coding.encodeValue(value));
+      const step = resolveDelta(by, (value) => this.#codec.encodeValue(value));
       return addToCounter(value, step) as ValueIn<V>;
     };
     return this.#update("txn.increment", { key, change, options }) as Promise<CountOf<V>>;
@@ -297,13 +297,13 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<T> {
     // Tracked like any call, so that it must finish before commit.
     const call = { name: "txn.statement", hasCallback: true };
-    const [core, coding, isUnvalidated] = [this.#core, this.#coding, this.#isUnvalidated];
+    const [core, codec, isUnvalidated] = [this.#core, this.#codec, this.#isUnvalidated];
     return core.call(call, async () => {
       if (typeof body !== "function") throw new TypeError("Cannot run the statement: expected a function");
       assertNotPipelined(core, "run a statement");
       return await runStatement(
         core,
-        (writes) => body(new StatementReader(new TransactionSource(core, { writes, isUnvalidated }), coding)),
+        (writes) => body(new StatementReader(new TransactionSource(core, { writes, isUnvalidated }), codec)),
         options,
       );
     });
@@ -313,9 +313,9 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     prefix: KeyInput,
     codecs: ViewCodecs<K2, V2> = {},
   ): Transaction<K2, V2> {
-    const coding = subCoding<K2, V2>(this.#coding, prefix, codecs);
+    const codec = subCodec<K2, V2>(this.#codec, prefix, codecs);
     return new TransactionView(this.#core, {
-      coding,
+      codec,
       handle: this.#handle,
       isUnvalidated: this.#isUnvalidated,
     });
@@ -323,7 +323,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   unvalidated(): Transaction<K, V> {
     return new TransactionView(this.#core, {
-      coding: this.#coding,
+      codec: this.#codec,
       handle: this.#handle,
       isUnvalidated: true,
     });
@@ -378,7 +378,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       readonly options: UpdateOptions | undefined;
     },
   ): Promise<ValueOut<V> | undefined> {
-    const [core, coding] = [this.#core, this.#coding];
+    const [core, codec] = [this.#core, this.#codec];
     // The callback cannot be cancelled, so rollback must not wait for this call.
     return core.call({ name, hasCallback: true }, async () => {
       checkCallOptions(options, UPDATE_OPTION_NAMES);
@@ -405,25 +405,25 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
         );
       };
       const encode = (value: Changed<V>): Uint8Array | undefined =>
-        value === undefined ? undefined : coding.encodeValue(value);
+        value === undefined ? undefined : codec.encodeValue(value);
       const value = await updateKey(core, {
         key: encoded,
         read,
         change: (current) => {
-          const newValue = change(current === undefined ? undefined : coding.decodeValue(current, encoded));
+          const newValue = change(current === undefined ? undefined : codec.decodeValue(current, encoded));
           return isPromise(newValue) ? Promise.resolve(newValue).then(encode) : encode(newValue);
         },
       });
-      return value === undefined ? undefined : coding.decodeValue(value, encoded);
+      return value === undefined ? undefined : codec.decodeValue(value, encoded);
     });
   }
 
   [MAX_KEY_BYTES](): number {
-    return maxKeyLength(this.#core.txn.session.settings, "txn") - this.#coding.prefix.length;
+    return maxKeyLength(this.#core.txn.session.settings, "txn") - this.#codec.prefix.length;
   }
 
   [GET_INTERNALS](): ViewInternals {
-    return { core: this.#core, prefix: this.#coding.prefix };
+    return { core: this.#core, prefix: this.#codec.prefix };
   }
 
   [RUN_COMPOSITE]<T>(call: CompositeCall, work: () => Promise<T>): Promise<T> {
@@ -469,11 +469,11 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   /** With a versioned codec, a blind write must not overwrite a value that has a newer schema version. */
   #guardVersion(key: KeyIn<K>): void {
-    const coding = this.#coding;
-    if (!isVersioned(coding.values)) return;
+    const codec = this.#codec;
+    if (!isVersioned(codec.values)) return;
     this.#core.guard(
-      coding.encodeKey(key),
-      (storedValue, fullKey) => coding.assertNotNewer(storedValue, fullKey),
+      codec.encodeKey(key),
+      (storedValue, fullKey) => codec.assertNotNewer(storedValue, fullKey),
     );
   }
 
@@ -487,7 +487,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   #encodeKey(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key), "txn");
+    return assertKeySize(this.#core.txn.session.settings, this.#codec.encodeKey(key), "txn");
   }
 
   /**
@@ -495,17 +495,17 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
    * and that call checks the stricter limit.
    */
   #encodeAssertedKey(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key));
+    return assertKeySize(this.#core.txn.session.settings, this.#codec.encodeKey(key));
   }
 
   /** Encodes into a short-lived buffer, for keys that the write buffer copies. */
   #encodeKeyPooled(key: KeyIn<K>): Uint8Array {
-    return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKeyPooled(key), "txn");
+    return assertKeySize(this.#core.txn.session.settings, this.#codec.encodeKeyPooled(key), "txn");
   }
 
   #decodeValues(results: KeyMap<Uint8Array>): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>> {
     const { clock } = this.#core.txn.session.settings.environment;
-    return this.#coding.decodeMap(results, (value, key) => this.#coding.decodeValue(value, key), clock);
+    return this.#codec.decodeMap(results, (value, key) => this.#codec.decodeValue(value, key), clock);
   }
 
   #encodeKeys(keys: Iterable<KeyIn<K>>): Uint8Array[] {

@@ -116,11 +116,11 @@ test("KeyMap throws a TypeError for invalid keys", () => {
 });
 
 test("TypedKeyMap compares keys by their encoding and returns them decoded", () => {
-  const coding = {
+  const codec = {
     encode: (key: readonly [string, number]) => utf8Encode(JSON.stringify(key)),
     decode: (bytes: Uint8Array): readonly [string, number] => JSON.parse(new TextDecoder().decode(bytes)),
   };
-  const map = new TypedKeyMap<string, readonly [string, number]>(coding).set(["a", 1], "x").set(
+  const map = new TypedKeyMap<string, readonly [string, number]>(codec).set(["a", 1], "x").set(
     ["b", 2],
     "y",
   );
@@ -141,8 +141,8 @@ test("TypedKeyMap compares keys by their encoding and returns them decoded", () 
 });
 
 test("TypedKeyMap can accept a wider key type than it returns", () => {
-  const coding = { encode: (key: Uint8Array | string) => toBytes(key), decode: (bytes: Uint8Array) => bytes };
-  const map: ReadonlyKeyMap<number> = new TypedKeyMap<number, Uint8Array, Uint8Array | string>(coding).set(
+  const codec = { encode: (key: Uint8Array | string) => toBytes(key), decode: (bytes: Uint8Array) => bytes };
+  const map: ReadonlyKeyMap<number> = new TypedKeyMap<number, Uint8Array, Uint8Array | string>(codec).set(
     "a",
     1,
   );
@@ -152,8 +152,8 @@ test("TypedKeyMap can accept a wider key type than it returns", () => {
 
 test("KeyMap and TypedKeyMap both implement ReadonlyKeyMap", () => {
   const bytesMap: ReadonlyKeyMap<number> = new KeyMap([["a", 1]]);
-  const coding = { encode: utf8Encode, decode: (bytes: Uint8Array) => new TextDecoder().decode(bytes) };
-  const typedMap: ReadonlyKeyMap<number, string> = new TypedKeyMap(coding, new KeyMap([["a", 1]]));
+  const codec = { encode: utf8Encode, decode: (bytes: Uint8Array) => new TextDecoder().decode(bytes) };
+  const typedMap: ReadonlyKeyMap<number, string> = new TypedKeyMap(codec, new KeyMap([["a", 1]]));
   assert.deepEqual([...bytesMap.keys()], [b(0x61)]);
   assert.deepEqual([...typedMap.keys()], ["a"]);
   assert.equal(typedMap.get("a"), 1);
