@@ -7,25 +7,25 @@ import type { Http2TransportOptions } from "./connect-node.d.ts";
 import type {
   Deadline,
   Endpoint,
-  HttpReply,
   HttpRequest,
+  HttpResponse,
   StreamHandlers,
-  UnaryReply,
+  UnaryResponse,
   WireOptions,
   WireStream,
 } from "./edge.d.ts";
 import type {
   BufferCheckpoint,
   ClusterTime,
-  CommandFacts,
+  CommandInfo,
   Descriptors,
-  DetailedReply,
+  DetailedResponse,
   ErrorClassByKind,
-  GcSteps,
-  MeasuredReply,
+  MeasuredResponse,
   Operation,
   PdMeta,
   ResourceGroupsController,
+  ScopedGcClient,
   ServedRead,
   SnapshotBound,
   TransactionState,
@@ -149,6 +149,13 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 export type CallStep = "turn" | "timestamp" | "region" | "units";
+export interface CancelFlashbackOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly concurrency?: number | undefined;
+}
+export interface CancelFlashbackResult {
+  readonly regions: number;
+}
 export interface Change<K = Uint8Array, V = Uint8Array> {
   readonly key: K;
   readonly value: V | undefined;
@@ -195,9 +202,10 @@ export interface Client extends AsyncDisposable {
     target: Iterable<KeyInput> | PrefixInput,
     options?: WatchOptions<V>,
   ): AsyncIterable<WatchedState<ValueOut<V>>>;
-  holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory>;
+  acquireGcBarrier(options?: GcBarrierOptions): Promise<GcBarrierHandle>;
+  holdHistory(options?: GcBarrierOptions): Promise<GcBarrierHandle>;
   keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
-  gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult>;
+  gc(target: Timestamp | GcRetention, options?: GcOptions): Promise<GcResult>;
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O>;
   with(options: CallOptions): Client;
   health(options?: CallOptions): Promise<Health>;
@@ -232,6 +240,7 @@ export type ClientEvent = {
   readonly queueMs?: number | undefined;
   readonly storeMs?: number | undefined;
   readonly sentBytes?: number | undefined;
+  readonly receivedBytes?: number | undefined;
   readonly answerBytes?: number | undefined;
   readonly forwardedTo?: string | undefined;
   readonly source?: string | undefined;
@@ -533,7 +542,7 @@ export interface Codec<T> {
   encode(value: T): Uint8Array;
   decode(bytes: Uint8Array): T;
 }
-export interface Command<I, O> extends CommandFacts<I, O> {
+export interface Command<I, O> extends CommandInfo<I, O> {
   readonly name: CommandName;
 }
 export type CommandName = keyof Descriptors;
@@ -562,7 +571,7 @@ export interface CommitWaitOptions {
 }
 export interface ConnectOptions extends ClientOptions {
   readonly signal?: AbortSignal | undefined;
-  readonly transport?: Transport | TransportMaker | undefined;
+  readonly transport?: Transport | TransportFactory | undefined;
 }
 export interface ContextOptions {
   readonly priority?: "low" | "normal" | "high" | undefined;
@@ -574,14 +583,15 @@ export interface CoprocessorRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
 }
-export interface CoprocessorReply {
-  readonly ranges: readonly CoprocessorRange[];
-  readonly data: Uint8Array;
-}
+export type CoprocessorReply = CoprocessorResponse;
 export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
   readonly version: string;
   readonly ranges: Iterable<ViewRange<K>>;
   readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
+}
+export interface CoprocessorResponse {
+  readonly ranges: readonly CoprocessorRange[];
+  readonly data: Uint8Array;
 }
 export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 export interface CustomBatchPolicy {
@@ -687,7 +697,7 @@ export type ErrorKind =
   | "undetermined"
   | "protocol"
   | "server";
-export interface FlashbackOptions extends ReopenRangeOptions {
+export interface FlashbackOptions extends CancelFlashbackOptions {
   readonly to: Timestamp;
   readonly cursor?: string | undefined;
   readonly onProgress?: ((progress: FlashbackProgress) => void) | undefined;
@@ -701,9 +711,20 @@ export interface FlashbackResult {
   readonly regions: number;
   readonly beforeTs: Timestamp;
 }
-export interface GcKeep {
-  readonly keepMs: number;
+export interface GcBarrierHandle extends AsyncDisposable {
+  readonly ts: Timestamp;
+  readonly name: string;
+  readonly signal: AbortSignal;
+  advance(ts: Timestamp): void;
+  detach(options?: CallOptions): Promise<void>;
+  release(options?: CallOptions): Promise<void>;
 }
+export interface GcBarrierOptions extends CallOptions {
+  readonly ts?: Timestamp | undefined;
+  readonly name?: string | undefined;
+  readonly ttlMs?: number | undefined;
+}
+export type GcKeep = GcRetention;
 export interface GcOptions extends CallOptions {
   readonly timeoutMs?: number | undefined;
   readonly waitMs?: number | undefined;
@@ -722,6 +743,9 @@ export interface GcResult {
   readonly locks: number;
   readonly regions: number;
 }
+export interface GcRetention {
+  readonly keepMs: number;
+}
 export interface GcScheduleOptions {
   readonly keepMs: number;
   readonly everyMs?: number | undefined;
@@ -738,19 +762,8 @@ export interface Health {
   readonly cachedRegions: number;
   readonly cachedRegionBytes: number;
 }
-export interface HeldHistory extends AsyncDisposable {
-  readonly ts: Timestamp;
-  readonly name: string;
-  readonly signal: AbortSignal;
-  advance(ts: Timestamp): void;
-  detach(options?: CallOptions): Promise<void>;
-  release(options?: CallOptions): Promise<void>;
-}
-export interface HoldHistoryOptions extends CallOptions {
-  readonly ts?: Timestamp | undefined;
-  readonly name?: string | undefined;
-  readonly ttlMs?: number | undefined;
-}
+export type HeldHistory = GcBarrierHandle;
+export type HoldHistoryOptions = GcBarrierOptions;
 export interface InsertOptions {
   readonly lazy?: boolean | undefined;
 }
@@ -940,16 +953,17 @@ export declare class Pd {
   operator(regionId: RegionId, options?: CallOptions): Promise<PdOperator | undefined>;
   hotRegions(kind: "read" | "write", options?: CallOptions): Promise<PdHotRegion[]>;
   mergeRegions(source: RegionId, target: RegionId, options?: CallOptions): Promise<void>;
+  transferLeader(regionId: RegionId, storeId: StoreId, options?: CallOptions): Promise<void>;
   moveLeader(regionId: RegionId, storeId: StoreId, options?: CallOptions): Promise<void>;
   http(method: string, path: string, options?: PdHttpOptions): Promise<unknown>;
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
-  meta(keys?: ApiKeyCodec): PdMeta;
+  meta(keyCodec?: ApiKeyCodec): PdMeta;
   timestampWithin(operation: Operation): Promise<Timestamp>;
   get time(): ClusterTime;
   txnSafePointWithin(operation: Operation): Promise<SnapshotBound>;
   createBudgets(): ResourceGroupsController;
-  get gcSteps(): GcSteps;
+  get gcSteps(): ScopedGcClient;
 }
 export interface PdCircuitBreakerOptions {
   readonly errorPercent: number;
@@ -1069,7 +1083,8 @@ export interface Ranges {
   scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
   checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
   flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
-  reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
+  cancelFlashback(range: RangeInput, options?: CancelFlashbackOptions): Promise<CancelFlashbackResult>;
+  reopen(range: RangeInput, options?: CancelFlashbackOptions): Promise<CancelFlashbackResult>;
 }
 export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends RawView<K, V> {
@@ -1084,7 +1099,7 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
     plugin: string,
     request: CoprocessorRequest<K>,
     options?: CallOptions,
-  ): Promise<CoprocessorReply[]>;
+  ): Promise<CoprocessorResponse[]>;
 }
 export interface RawChecksum {
   readonly checksum: bigint;
@@ -1134,10 +1149,10 @@ export declare class ReadDetails {
   merge(other: ReadDetails): void;
   toJSON(): Record<string, unknown>;
   toString(): string;
-  addReply(name: string, { attempts, durationMs, reply }: {
+  addReply(name: string, { attempts, durationMs, reply: response }: {
     readonly attempts: number;
     readonly durationMs: number;
-    readonly reply: (Partial<DetailedReply> & MeasuredReply) | undefined;
+    readonly reply: (Partial<DetailedResponse> & MeasuredResponse) | undefined;
   }): void;
   addWaits(operation: Operation): void;
   readonly addAnswer: (response: ServedRead) => void;
@@ -1184,13 +1199,8 @@ export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends I
   [Symbol.iterator](): IterableIterator<[K, V]>;
 }
 export type RegionId = bigint;
-export interface ReopenRangeOptions extends CallOptions {
-  readonly timeoutMs?: number | undefined;
-  readonly concurrency?: number | undefined;
-}
-export interface ReopenedRange {
-  readonly regions: number;
-}
+export type ReopenRangeOptions = CancelFlashbackOptions;
+export type ReopenedRange = CancelFlashbackResult;
 export type ReplicaRead = "leader" | "follower" | "any" | "mixed" | "prefer-leader" | "learner" | "closest";
 export interface ReplicaReadOptions {
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
@@ -1558,7 +1568,7 @@ export declare class TransactionDetails {
     readonly regionId: bigint;
     readonly storeId: bigint;
     readonly now: () => number;
-  }): (reply: (Partial<DetailedReply> & MeasuredReply) | undefined) => void;
+  }): (response: (Partial<DetailedResponse> & MeasuredResponse) | undefined) => void;
 }
 export type TransactionIsolation = "snapshot" | "serializable";
 export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
@@ -1568,9 +1578,9 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
 export type TransactionStateName = TransactionState["name"];
 export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "validate" | "timestamp";
 export interface Transport {
-  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply>;
+  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryResponse>;
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream;
-  http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply>;
+  http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpResponse>;
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   closeAddress(address: string, version?: number): void;
   mayStall?(address: string): boolean;
@@ -1579,7 +1589,8 @@ export interface Transport {
   close(): Promise<void>;
   readonly waitsForEnds?: boolean | undefined;
 }
-export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
+export type TransportFactory = (options: Http2TransportOptions) => Transport | Promise<Transport>;
+export type TransportMaker = TransportFactory;
 export declare class TxnAbortedError extends TikvError<"txn-aborted"> {
   readonly startTs: Timestamp | undefined;
   constructor(message: string, options?: TxnAbortedErrorOptions);

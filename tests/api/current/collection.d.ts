@@ -56,6 +56,7 @@ export type CollectionReader<K extends KeyCodec<unknown>, V extends Codec<unknow
 export type CollectionWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
   & EntryWriter<K, V>
   & IndexReaders<K, V, I, U>;
+export type DeclaredIndexes<I> = string extends keyof I ? NoIndexes : I;
 export type EntryOf<C> = C extends Collection<infer _K, infer V, infer _I, infer _U> ? ValueOf<V> : never;
 export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
   Reader<K, V>,
@@ -72,7 +73,7 @@ export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
   ): Promise<ValueOut<V> | undefined>;
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void>;
 }
-export type Given<I> = string extends keyof I ? NoIndexes : I;
+export type Given<I> = DeclaredIndexes<I>;
 export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleItem[]
   ? ViewRange<PrefixKeyCodec<P, TuplePrefix<P>>>
   : never;
@@ -162,4 +163,4 @@ export declare function defineCollection<
   V extends Codec<unknown>,
   I extends Indexes<ValueOf<V>>,
   U extends Indexes<ValueOf<V>>,
->(options: CollectionOptions<K, V, I, U>): Collection<K, V, Given<I>, Given<U>>;
+>(options: CollectionOptions<K, V, I, U>): Collection<K, V, DeclaredIndexes<I>, DeclaredIndexes<U>>;

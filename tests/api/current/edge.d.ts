@@ -29,13 +29,14 @@ export interface ConnectionId {
 export declare class Deadline {
   readonly clock: Clock;
   readonly at: number;
-  readonly signal: AbortSignal | undefined;
+  readonly token: AbortSignal | undefined;
   readonly startedAt: number;
   constructor(clock: Clock, at: number, signal?: AbortSignal, startedAt?: number);
   static after(clock: Clock, timeoutMs: number, signal?: AbortSignal): Deadline;
   static never(clock: Clock): Deadline;
   within(timeoutMs: number): Deadline;
   withSignal(signal: AbortSignal): Deadline;
+  get signal(): AbortSignal | undefined;
   remainingMs(): number;
   elapsedMs(): number;
   get isAborted(): boolean;
@@ -94,14 +95,15 @@ export declare const GRPC: {
   readonly DATA_LOSS: 15;
   readonly UNAUTHENTICATED: 16;
 };
-export interface HttpReply {
-  readonly status: number;
-  readonly body: Uint8Array;
-}
+export type HttpReply = HttpResponse;
 export interface HttpRequest {
   readonly method: string;
   readonly target: string;
   readonly body?: Uint8Array | undefined;
+}
+export interface HttpResponse {
+  readonly status: number;
+  readonly body: Uint8Array;
 }
 export type Metadata = Readonly<Record<string, string>>;
 export declare class RpcError extends TikvError {
@@ -135,7 +137,8 @@ export interface TxnClient
   with(options: CallOptions): TxnClient;
 }
 export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gcSchedule" | "gc">;
-export interface UnaryReply {
+export type UnaryReply = UnaryResponse;
+export interface UnaryResponse {
   readonly headers: Metadata;
   readonly trailers: Metadata;
   readonly message: Uint8Array;

@@ -29,7 +29,7 @@ export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>>
       readonly ts: Timestamp;
     },
   ): ExpiringReader<K, V>;
-  get(client: NewestClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
+  get(client: SnapshotClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   sweep(client: SweepClient, options?: SweepOptions): Promise<SweepResult>;
   startSweeper(client: SweepClient, options?: SweeperOptions): Sweeper;
 }
@@ -65,7 +65,8 @@ export interface ExpiryOptions {
   readonly ttlMs?: number | undefined;
   readonly expiresAtMs?: number | undefined;
 }
-export interface NewestClient {
+export type NewestClient = SnapshotClient;
+export interface SnapshotClient {
   snapshot(
     options?: CallOptions & {
       readonly ts?: "latest" | undefined;

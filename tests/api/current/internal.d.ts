@@ -111,7 +111,7 @@ export interface ErrorClassByKind {
   "key-exists": KeyExistsError;
   "assertion-failed": AssertionFailedError;
 }
-export interface CommandFacts<I, O> extends MessageCodec<I, O> {
+export interface CommandInfo<I, O> extends MessageCodec<I, O> {
   readonly path: string;
   readonly batchTag: number | undefined;
   readonly hasContext: boolean;
@@ -122,9 +122,9 @@ export interface CommandFacts<I, O> extends MessageCodec<I, O> {
   readonly mayReadReplica?: boolean | undefined;
   readonly unsupportedReason?: string | undefined;
   readonly since?: string | undefined;
-  maySeeOwnWrite?(reply: O): boolean;
+  maySeeOwnWrite?(response: O): boolean;
   readonly gone?: string | undefined;
-  meetsItself?(reply: O): boolean;
+  meetsItself?(response: O): boolean;
 }
 export type Descriptors = {
   readonly KvGet: typeof KvGet;
@@ -187,14 +187,14 @@ export interface SnapshotBound {
   readonly isCollecting: boolean;
 }
 export declare class ResourceGroupsController {}
-export interface GcSteps {
-  readonly calls: GcCalls;
+export interface ScopedGcClient {
+  readonly calls: GcClient;
   readonly scope: GcScope;
 }
-export interface DetailedReply extends RegionReply {
+export interface DetailedResponse extends RegionResponse {
   execDetailsV2Bytes: Uint8Array | undefined;
 }
-export interface MeasuredReply {
+export interface MeasuredResponse {
   readonly execDetailsV2Bytes?: Uint8Array | undefined;
   readonly execDetailsV2?: ExecDetailsV2 | undefined;
 }
@@ -212,7 +212,8 @@ export interface Version2Weights {
   readonly cacheMiss: number;
   readonly round: number;
   readonly row: number;
-  readonly answerByte: number;
+  readonly responseByte: number;
+  readonly answerByte?: number;
 }
 export interface BufferCheckpoint {
   readonly position: number;
@@ -225,7 +226,7 @@ export type TransactionState =
   | RollingBackState
   | RolledBackState;
 export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
-export type ReplyOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
+export type ResponseOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
 export interface ListenTlsOptions extends Pick<TransportTlsMaterial, "ca" | "cert" | "key"> {
   readonly requireClientCertificate?: boolean | undefined;
 }
@@ -253,72 +254,90 @@ export interface MessageCodec<I, O> {
   decode(bytes: Uint8Array): O;
   readonly decodeFrom?: ((reader: ProtoReader) => O) | undefined;
 }
-export declare const KvGet: Descriptor<GetBody, GetReply>;
-export declare const KvBatchGet: Descriptor<BatchGetBody, BatchGetReply>;
-export declare const KvScan: Descriptor<ScanBody, ScanReply>;
-export declare const KvBufferBatchGet: Generated<BufferBatchGetRequest, BufferBatchGetResponse>;
-export declare const KvPrewrite: Descriptor<PrewriteBody, PrewriteReply>;
-export declare const KvCommit: Descriptor<CommitBody, CommitReply>;
-export declare const KvFlush: Generated<FlushRequest, FlushResponse>;
-export declare const KvCleanup: Generated<CleanupRequest, CleanupResponse>;
-export declare const KvBatchRollback: Generated<BatchRollbackRequest, BatchRollbackResponse>;
-export declare const KvPessimisticLock: Descriptor<PessimisticLockBody, PessimisticLockReply>;
-export declare const KVPessimisticRollback: Generated<
+export declare const KvGet: Descriptor<GetBody, GetResponse>;
+export declare const KvBatchGet: Descriptor<BatchGetBody, BatchGetResponse>;
+export declare const KvScan: Descriptor<ScanBody, ScanResponse>;
+export declare const KvBufferBatchGet: GeneratedDescriptor<BufferBatchGetRequest, BufferBatchGetResponse>;
+export declare const KvPrewrite: Descriptor<PrewriteBody, PrewriteResponse>;
+export declare const KvCommit: Descriptor<CommitBody, CommitResponse>;
+export declare const KvFlush: GeneratedDescriptor<FlushRequest, FlushResponse>;
+export declare const KvCleanup: GeneratedDescriptor<CleanupRequest, CleanupResponse>;
+export declare const KvBatchRollback: GeneratedDescriptor<BatchRollbackRequest, BatchRollbackResponse>;
+export declare const KvPessimisticLock: Descriptor<PessimisticLockBody, PessimisticLockResponse>;
+export declare const KVPessimisticRollback: GeneratedDescriptor<
   PessimisticRollbackRequest,
   PessimisticRollbackResponse
 >;
-export declare const KvTxnHeartBeat: Generated<TxnHeartBeatRequest, TxnHeartBeatResponse>;
-export declare const KvCheckTxnStatus: Generated<CheckTxnStatusRequest, CheckTxnStatusResponse>;
-export declare const KvCheckSecondaryLocks: Generated<
+export declare const KvTxnHeartBeat: GeneratedDescriptor<TxnHeartBeatRequest, TxnHeartBeatResponse>;
+export declare const KvCheckTxnStatus: GeneratedDescriptor<CheckTxnStatusRequest, CheckTxnStatusResponse>;
+export declare const KvCheckSecondaryLocks: GeneratedDescriptor<
   CheckSecondaryLocksRequest,
   CheckSecondaryLocksResponse
 >;
-export declare const KvScanLock: Generated<ScanLockRequest, ScanLockResponse>;
-export declare const KvResolveLock: Generated<ResolveLockRequest, ResolveLockResponse>;
-export declare const KvGC: Generated<GCRequest, GCResponse>;
-export declare const KvDeleteRange: Generated<DeleteRangeRequest, DeleteRangeResponse>;
-export declare const KvPrepareFlashbackToVersion: Generated<
+export declare const KvScanLock: GeneratedDescriptor<ScanLockRequest, ScanLockResponse>;
+export declare const KvResolveLock: GeneratedDescriptor<ResolveLockRequest, ResolveLockResponse>;
+export declare const KvGC: GeneratedDescriptor<GCRequest, GCResponse>;
+export declare const KvDeleteRange: GeneratedDescriptor<DeleteRangeRequest, DeleteRangeResponse>;
+export declare const KvPrepareFlashbackToVersion: GeneratedDescriptor<
   PrepareFlashbackToVersionRequest,
   PrepareFlashbackToVersionResponse
 >;
-export declare const KvFlashbackToVersion: Generated<FlashbackToVersionRequest, FlashbackToVersionResponse>;
-export declare const RawGet: Descriptor<RawGetBody, RawGetReply>;
-export declare const RawBatchGet: Descriptor<RawBatchGetBody, RawBatchGetReply>;
-export declare const RawPut: Descriptor<RawPutBody, RawReply>;
-export declare const RawBatchPut: Descriptor<RawBatchPutBody, RawReply>;
-export declare const RawDelete: Descriptor<RawDeleteBody, RawReply>;
-export declare const RawBatchDelete: Descriptor<RawBatchDeleteBody, RawReply>;
-export declare const RawScan: Descriptor<RawScanBody, RawScanReply>;
-export declare const RawBatchScan: Generated<RawBatchScanRequest, RawBatchScanResponse>;
-export declare const RawDeleteRange: Generated<RawDeleteRangeRequest, RawDeleteRangeResponse>;
-export declare const RawGetKeyTTL: Generated<RawGetKeyTTLRequest, RawGetKeyTTLResponse>;
-export declare const RawCompareAndSwap: Generated<RawCASRequest, RawCASResponse>;
-export declare const RawChecksum: Generated<RawChecksumRequest, RawChecksumResponse>;
-export declare const RawCoprocessor: Generated<RawCoprocessorRequest, RawCoprocessorResponse>;
-export declare const Coprocessor: Generated<Request, Response>;
-export declare const SplitRegion: Generated<SplitRegionRequest, SplitRegionResponse>;
-export declare const MvccGetByKey: Generated<MvccGetByKeyRequest, MvccGetByKeyResponse>;
-export declare const MvccGetByStartTs: Generated<MvccGetByStartTsRequest, MvccGetByStartTsResponse>;
-export declare const UnsafeDestroyRange: Generated<UnsafeDestroyRangeRequest, UnsafeDestroyRangeResponse>;
-export declare const GetStoreSafeTS: Generated<StoreSafeTSRequest, StoreSafeTSResponse>;
-export declare const GetLockWaitInfo: Generated<GetLockWaitInfoRequest, GetLockWaitInfoResponse>;
-export declare const GetHealthFeedback: Generated<GetHealthFeedbackRequest, GetHealthFeedbackResponse>;
-export declare const BroadcastTxnStatus: Generated<BroadcastTxnStatusRequest, BroadcastTxnStatusResponse>;
-export declare const RegisterLockObserver: Generated<
+export declare const KvFlashbackToVersion: GeneratedDescriptor<
+  FlashbackToVersionRequest,
+  FlashbackToVersionResponse
+>;
+export declare const RawGet: Descriptor<RawGetBody, RawGetResponse>;
+export declare const RawBatchGet: Descriptor<RawBatchGetBody, RawBatchGetResponse>;
+export declare const RawPut: Descriptor<RawPutBody, RawResponse>;
+export declare const RawBatchPut: Descriptor<RawBatchPutBody, RawResponse>;
+export declare const RawDelete: Descriptor<RawDeleteBody, RawResponse>;
+export declare const RawBatchDelete: Descriptor<RawBatchDeleteBody, RawResponse>;
+export declare const RawScan: Descriptor<RawScanBody, RawScanResponse>;
+export declare const RawBatchScan: GeneratedDescriptor<RawBatchScanRequest, RawBatchScanResponse>;
+export declare const RawDeleteRange: GeneratedDescriptor<RawDeleteRangeRequest, RawDeleteRangeResponse>;
+export declare const RawGetKeyTTL: GeneratedDescriptor<RawGetKeyTTLRequest, RawGetKeyTTLResponse>;
+export declare const RawCompareAndSwap: GeneratedDescriptor<RawCASRequest, RawCASResponse>;
+export declare const RawChecksum: GeneratedDescriptor<RawChecksumRequest, RawChecksumResponse>;
+export declare const RawCoprocessor: GeneratedDescriptor<RawCoprocessorRequest, RawCoprocessorResponse>;
+export declare const Coprocessor: GeneratedDescriptor<Request, Response>;
+export declare const SplitRegion: GeneratedDescriptor<SplitRegionRequest, SplitRegionResponse>;
+export declare const MvccGetByKey: GeneratedDescriptor<MvccGetByKeyRequest, MvccGetByKeyResponse>;
+export declare const MvccGetByStartTs: GeneratedDescriptor<MvccGetByStartTsRequest, MvccGetByStartTsResponse>;
+export declare const UnsafeDestroyRange: GeneratedDescriptor<
+  UnsafeDestroyRangeRequest,
+  UnsafeDestroyRangeResponse
+>;
+export declare const GetStoreSafeTS: GeneratedDescriptor<StoreSafeTSRequest, StoreSafeTSResponse>;
+export declare const GetLockWaitInfo: GeneratedDescriptor<GetLockWaitInfoRequest, GetLockWaitInfoResponse>;
+export declare const GetHealthFeedback: GeneratedDescriptor<
+  GetHealthFeedbackRequest,
+  GetHealthFeedbackResponse
+>;
+export declare const BroadcastTxnStatus: GeneratedDescriptor<
+  BroadcastTxnStatusRequest,
+  BroadcastTxnStatusResponse
+>;
+export declare const RegisterLockObserver: GeneratedDescriptor<
   RegisterLockObserverRequest,
   RegisterLockObserverResponse
 >;
-export declare const CheckLockObserver: Generated<CheckLockObserverRequest, CheckLockObserverResponse>;
-export declare const RemoveLockObserver: Generated<RemoveLockObserverRequest, RemoveLockObserverResponse>;
-export declare const PhysicalScanLock: Generated<PhysicalScanLockRequest, PhysicalScanLockResponse>;
-export declare const Compact: Generated<CompactRequest, CompactResponse>;
-export declare const Empty: Generated<BatchCommandsEmptyRequest, BatchCommandsEmptyResponse>;
-export declare class GcCalls {}
+export declare const CheckLockObserver: GeneratedDescriptor<
+  CheckLockObserverRequest,
+  CheckLockObserverResponse
+>;
+export declare const RemoveLockObserver: GeneratedDescriptor<
+  RemoveLockObserverRequest,
+  RemoveLockObserverResponse
+>;
+export declare const PhysicalScanLock: GeneratedDescriptor<PhysicalScanLockRequest, PhysicalScanLockResponse>;
+export declare const Compact: GeneratedDescriptor<CompactRequest, CompactResponse>;
+export declare const Empty: GeneratedDescriptor<BatchCommandsEmptyRequest, BatchCommandsEmptyResponse>;
+export declare class GcClient {}
 export interface GcScope {
   readonly keyspaceId: number;
   readonly isGlobal?: boolean | undefined;
 }
-export interface RegionReply {
+export interface RegionResponse {
   regionError: Error | undefined;
 }
 export interface ActiveState {
@@ -365,11 +384,11 @@ export interface ServerHandlers {
   onDrain?(): void;
 }
 export declare class ProtoReader {}
-export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
+export interface Descriptor<I, O> extends CommandInfo<I, O>, CommandPolicies<I> {
   readonly name: string;
   encodeKeys(body: I, keys: ApiKeyCodec): I;
-  decodeKeys(reply: O, keys: ApiKeyCodec): O;
-  readonly quirks: Quirks<I, O>;
+  decodeKeys(response: O, keys: ApiKeyCodec): O;
+  readonly quirks: CommandTraits<I, O>;
   readonly needs: Callback<[body: I], Capability | undefined> | undefined;
 }
 export interface GetBody {
@@ -377,7 +396,7 @@ export interface GetBody {
   readonly version: bigint;
   readonly needCommitTs?: boolean | undefined;
 }
-export interface GetReply extends DetailedReply {
+export interface GetResponse extends DetailedResponse {
   error: KeyError | undefined;
   value: Uint8Array;
   notFound: boolean;
@@ -388,8 +407,8 @@ export interface BatchGetBody {
   readonly version: bigint;
   readonly needCommitTs?: boolean | undefined;
 }
-export interface BatchGetReply extends DetailedReply {
-  pairs: KvPairReply[];
+export interface BatchGetResponse extends DetailedResponse {
+  pairs: DecodedKvPair[];
   error: KeyError | undefined;
 }
 export interface ScanBody {
@@ -401,11 +420,11 @@ export interface ScanBody {
   readonly endKey?: Uint8Array | undefined;
   readonly sampleStep?: number | undefined;
 }
-export interface ScanReply<P = KvPairReply> extends RegionReply {
+export interface ScanResponse<P = DecodedKvPair> extends RegionResponse {
   pairs: P[];
   error: KeyError | undefined;
 }
-export type Generated<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
+export type GeneratedDescriptor<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
 export interface PrewriteBody {
   readonly mutations: readonly MutationBody[];
   readonly primaryLock: Uint8Array;
@@ -424,7 +443,7 @@ export interface PrewriteBody {
   readonly forUpdateTsConstraints?: readonly ForUpdateTsConstraintBody[] | undefined;
   readonly txnFileChunks?: readonly bigint[] | undefined;
 }
-export interface PrewriteReply extends DetailedReply {
+export interface PrewriteResponse extends DetailedResponse {
   errors: KeyError[];
   minCommitTs: bigint;
   onePcCommitTs: bigint;
@@ -438,7 +457,7 @@ export interface CommitBody {
   readonly useAsyncCommit?: boolean | undefined;
   readonly isTxnFile?: boolean | undefined;
 }
-export interface CommitReply extends DetailedReply {
+export interface CommitResponse extends DetailedResponse {
   error: KeyError | undefined;
   commitVersion: bigint;
 }
@@ -457,19 +476,19 @@ export interface PessimisticLockBody {
   readonly lockOnlyIfExists?: boolean | undefined;
   readonly wakeUpMode?: PessimisticLockWakeUpMode | undefined;
 }
-export interface PessimisticLockReply extends DetailedReply {
+export interface PessimisticLockResponse extends DetailedResponse {
   errors: KeyError[];
   commitTs: bigint;
   value: Uint8Array;
   values: Uint8Array[];
   notFounds: boolean[];
-  results: PessimisticLockKeyResultReply[];
+  results: LockKeyResult[];
 }
 export interface RawGetBody {
   readonly key: Uint8Array;
   readonly cf?: string | undefined;
 }
-export interface RawGetReply extends RawReply {
+export interface RawGetResponse extends RawResponse {
   value: Uint8Array;
   notFound: boolean;
 }
@@ -477,8 +496,8 @@ export interface RawBatchGetBody {
   readonly keys: readonly Uint8Array[];
   readonly cf?: string | undefined;
 }
-export interface RawBatchGetReply extends RegionReply {
-  pairs: KvPairReply[];
+export interface RawBatchGetResponse extends RegionResponse {
+  pairs: DecodedKvPair[];
 }
 export interface RawPutBody {
   readonly key: Uint8Array;
@@ -487,7 +506,7 @@ export interface RawPutBody {
   readonly ttl?: bigint | undefined;
   readonly forCas?: boolean | undefined;
 }
-export interface RawReply extends RegionReply {
+export interface RawResponse extends RegionResponse {
   error: string;
 }
 export interface RawBatchPutBody {
@@ -515,7 +534,7 @@ export interface RawScanBody {
   readonly reverse?: boolean | undefined;
   readonly endKey?: Uint8Array | undefined;
 }
-export interface RawScanReply<P = KvPairReply> extends RegionReply {
+export interface RawScanResponse<P = DecodedKvPair> extends RegionResponse {
   kvs: P[];
 }
 export interface ServerStatus {
@@ -523,7 +542,7 @@ export interface ServerStatus {
   readonly message: string;
   readonly trailers?: Metadata | undefined;
 }
-export interface Policies<I> {
+export interface CommandPolicies<I> {
   readonly timestamp: Callback<[body: I], bigint | undefined> | undefined;
   readonly guard: Callback<[body: I, apiVersion: ApiVersionName | undefined], string | undefined> | undefined;
   readonly cost: {
@@ -532,7 +551,7 @@ export interface Policies<I> {
   };
   readonly origin: "tidb" | undefined;
 }
-export interface Quirks<I, O> {
+export interface CommandTraits<I, O> {
   readonly isUnary?: boolean;
   readonly needsTtl?: boolean;
   readonly destroysRange?: boolean;
@@ -546,7 +565,7 @@ export interface Quirks<I, O> {
     readonly keyBytes: number;
     readonly valueBytes: number;
   };
-  keysRead?(reply: O): number;
+  keysRead?(response: O): number;
 }
 export type Callback<A extends unknown[], R> = {
   call(...parameters: A): R;
@@ -557,7 +576,7 @@ export interface Capability {
   readonly since: readonly [string, ...string[]];
   readonly scope?: "replicas" | "verified" | undefined;
 }
-export interface KvPairReply {
+export interface DecodedKvPair {
   error: KeyError | undefined;
   key: Uint8Array;
   value: Uint8Array;
@@ -574,7 +593,7 @@ export interface ForUpdateTsConstraintBody {
   readonly index: number;
   readonly expectedForUpdateTs: bigint;
 }
-export interface PessimisticLockKeyResultReply {
+export interface LockKeyResult {
   type: PessimisticLockKeyResultType;
   value: Uint8Array;
   existence: boolean;

@@ -12,7 +12,7 @@ import type {
   TikvError,
   Timestamp,
   Transport as Transport2,
-  TransportMaker,
+  TransportFactory,
 } from "./client.d.ts";
 import type { Transport } from "@connectrpc/connect";
 export {
@@ -232,7 +232,7 @@ export interface PdOptions extends PdConnectionOptions {
   readonly allowFollowers?: boolean | undefined;
   readonly allowForwarding?: boolean | undefined;
   readonly controlTransport?: ControlTransport | undefined;
-  readonly transport?: Transport2 | TransportMaker | undefined;
+  readonly transport?: Transport2 | TransportFactory | undefined;
 }
 export interface PdPeer {
   readonly id: bigint;
@@ -307,7 +307,7 @@ export declare class PdResourceGroups {
   add(name: string, settings: PdResourceGroupSettings, options?: CallOptions): Promise<void>;
   change(name: string, settings: Partial<PdResourceGroupSettings>, options?: CallOptions): Promise<void>;
   delete(name: string, options?: CallOptions): Promise<boolean>;
-  report(name: string, used: Partial<PdConsumption>, options?: CallOptions): Promise<void>;
+  report(name: string, usage: Partial<PdConsumption>, options?: CallOptions): Promise<void>;
   unitVersion(options?: CallOptions): Promise<number>;
 }
 export interface PdSafePointAdvance {

@@ -2,7 +2,7 @@
 // Written by `deno task api`. Do not edit.
 
 import type { Command, CommandName } from "./client.d.ts";
-import type { BodyOf, ReplyOf } from "./internal.d.ts";
+import type { BodyOf, ResponseOf } from "./internal.d.ts";
 export {
   Command,
   CommandName,
@@ -19,7 +19,7 @@ export {
 } from "./client.d.ts";
 
 export type Commands = {
-  readonly [C in CommandName]: Command<BodyOf<C>, ReplyOf<C>>;
+  readonly [C in CommandName]: Command<BodyOf<C>, ResponseOf<C>>;
 };
 export type KvCommands = RpcCommands;
 export type KvName<C extends CommandName = CommandName> = RpcName<C>;

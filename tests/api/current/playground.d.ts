@@ -181,6 +181,7 @@ export declare class Playground implements AsyncDisposable {
   encodeKey(key: KeyInput, options?: KeyOptions): Uint8Array;
   split(key: KeyInput, options?: KeyOptions): Promise<void>;
   merge(key: KeyInput, options?: KeyOptions): Promise<void>;
+  transferLeader(region: KeyInput | bigint, storeId?: bigint, options?: KeyOptions): Promise<void>;
   moveLeader(region: KeyInput | bigint, storeId?: bigint, options?: KeyOptions): Promise<void>;
   dropLeader(region: KeyInput | bigint, options?: KeyOptions): Promise<void>;
   addPeer(region: KeyInput | bigint, storeId: bigint, role?: PeerRole): Promise<void>;
@@ -211,6 +212,9 @@ export declare class Playground implements AsyncDisposable {
   lagStore(id: bigint, ms: number): void;
   setStoreVersion(id: bigint, version: string): void;
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void;
+  transferPdLeader(name?: string, options?: {
+    readonly electionMs?: number;
+  }): Promise<void>;
   movePdLeader(name?: string, options?: {
     readonly electionMs?: number;
   }): Promise<void>;
@@ -247,6 +251,7 @@ export interface PlaygroundOptions {
   readonly mode?: ClusterMode | undefined;
   readonly keyspaces?: readonly string[] | undefined;
   readonly splitKeys?: readonly KeyInput[] | undefined;
+  readonly scatterRegions?: boolean | undefined;
   readonly spreadsRegions?: boolean | undefined;
   readonly environment?: Environment | undefined;
   readonly clock?: Clock | undefined;
@@ -300,6 +305,7 @@ export declare class ServiceControl {
   start(name: string): Promise<void>;
   disconnect(name: string): void;
   cut(name: string): void;
+  transferPrimary(groupId?: number, to?: string, options?: ElectionOptions): Promise<void>;
   movePrimary(groupId?: number, to?: string, options?: ElectionOptions): Promise<void>;
   splitGroup(keyspaces: readonly string[]): number;
   mergeGroup(groupId: number, options?: {
@@ -338,11 +344,12 @@ export interface StoreState {
 export declare const fault: {
   readonly delay: (ms: number) => FaultEffect;
   readonly dropRequest: () => FaultEffect;
-  readonly dropReply: () => FaultEffect;
+  readonly dropResponse: () => FaultEffect;
   readonly internalError: (options?: FaultExecution) => FaultEffect;
   readonly resetConnection: (options?: {
     readonly isExecuted?: boolean;
   }) => FaultEffect;
+  readonly dropReply: () => FaultEffect;
   readonly failInside: (options?: FaultExecution) => FaultEffect;
   readonly cutStream: (options?: {
     readonly isExecuted?: boolean;

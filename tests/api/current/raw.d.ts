@@ -10,6 +10,7 @@ export {
   CoprocessorRange,
   CoprocessorReply,
   CoprocessorRequest,
+  CoprocessorResponse,
   CountOf,
   KeyIn,
   KeyOut,
