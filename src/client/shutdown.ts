@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { Canceler } from "../async/sync/canceler.ts";
 import type { Clock, Timer } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
@@ -18,8 +19,8 @@ export interface ShutdownOptions {
 export class Shutdown {
   readonly #options: ShutdownOptions;
   readonly #timers = new Set<Timer>();
-  readonly #drainTimeout = new AbortController();
-  readonly #closeTimeout = new AbortController();
+  readonly #drainTimeout = new Canceler();
+  readonly #closeTimeout = new Canceler();
   #closePromise: Promise<void> | undefined;
   #isClosed = false;
 
@@ -49,7 +50,7 @@ export class Shutdown {
     }
   }
 
-  #abortAfter(ms: number, controller: AbortController): void {
+  #abortAfter(ms: number, controller: Canceler): void {
     if (ms <= 0) controller.abort();
     else if (ms < Infinity) this.#timers.add(this.#options.clock.timer(ms, () => controller.abort()));
   }

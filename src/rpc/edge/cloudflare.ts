@@ -2,7 +2,7 @@
 
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
-import { assertAddressArgument, type Dialer, type Duplex } from "./dialer.ts";
+import { assertAddressArgument, builtInDialer, type Dialer, type Duplex } from "./dialer.ts";
 
 /** The part of a `cloudflare:sockets` socket that the dialer uses. */
 export interface CloudflareSocket extends Duplex {
@@ -26,7 +26,7 @@ export function cloudflareDialer(connect: (address: string) => CloudflareSocket)
   if (typeof connect !== "function") {
     throw new TypeError('Cannot create the dialer: expected the function "connect" of "cloudflare:sockets"');
   }
-  return async (address, options) => {
+  return builtInDialer(async (address, options) => {
     assertAddressArgument(address);
     const { tls, signal } = options;
     if (tls !== undefined) {
@@ -52,5 +52,5 @@ export function cloudflareDialer(connect: (address: string) => CloudflareSocket)
     } finally {
       signal.removeEventListener("abort", close);
     }
-  };
+  });
 }

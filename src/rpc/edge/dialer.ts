@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { nativeSignal } from "../../async/sync/abort.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { toConnectionLost } from "../http2/connection_lost.ts";
@@ -70,7 +71,8 @@ export async function openChannel(dial: Dialer, config: ChannelConfig): Promise<
   const address = `${host.includes(":") ? `[${host}]` : host}:${port}`;
   try {
     signal.throwIfAborted();
-    const duplex = await dial(address, { host, port, protocol, tls, signal });
+    const dialSignal = BUILT_IN_DIALERS.has(dial) ? signal : nativeSignal(signal);
+    const duplex = await dial(address, { host, port, protocol, tls, signal: dialSignal });
     if (
       typeof duplex?.readable?.getReader !== "function" || typeof duplex.writable?.getWriter !== "function"
     ) {
@@ -100,6 +102,12 @@ export async function openChannel(dial: Dialer, config: ChannelConfig): Promise<
   }
 }
 
+/** Marks a dialer that only listens to its signal, and so accepts a `Canceler`'s. */
+export function builtInDialer(dial: Dialer): Dialer {
+  BUILT_IN_DIALERS.add(dial);
+  return dial;
+}
+
 /**
  * Throws if a dialer was passed directly as `transport`, in which case it receives options instead of an
  * address.
@@ -117,3 +125,5 @@ function toPlainBytes(chunk: Uint8Array): Uint8Array {
 function rethrow(error: unknown): never {
   throw toConnectionLost(error);
 }
+
+const BUILT_IN_DIALERS = /* @__PURE__ */ new WeakSet<Dialer>();

@@ -9,6 +9,7 @@ import { MetadataCache } from "../metadata_cache.ts";
 import type { Metadata, Transport } from "../transport.ts";
 import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 import { exchangeOverStreams } from "./http1.ts";
+import { Canceler } from "../../async/sync/canceler.ts";
 import { microtask, systemClock, type Timer } from "../../async/time/clock.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
@@ -55,7 +56,7 @@ export function createStreamTransport(dial: Dialer, options: Http2TransportOptio
 class StreamDial implements PendingDial {
   readonly #config: DialConfig;
   readonly #listener: DialListener;
-  readonly #abort = new AbortController();
+  readonly #abort = new Canceler();
   readonly #connection: Connection;
   #stage: keyof typeof STAGE_TIMEOUT_MESSAGES = "preparing";
   #channel: Channel | undefined;

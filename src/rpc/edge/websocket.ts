@@ -4,7 +4,7 @@ import { systemClock } from "../../async/time/clock.ts";
 import { checkNames, optionNames } from "../../config/checks.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost } from "../http2/connection_lost.ts";
-import { assertAddressArgument, type Dialer, type Duplex } from "./dialer.ts";
+import { assertAddressArgument, builtInDialer, type Dialer, type Duplex } from "./dialer.ts";
 import {
   isRelayToken,
   RELAY_CLOSE,
@@ -34,7 +34,7 @@ export function webSocketDialer(url: string | URL, options: WebSocketDialerOptio
   if (!/^wss?:\/\/[^#]+$/i.test(String(url)) || !URL.canParse(url)) {
     throw new TypeError('Cannot use the URL of the relay: expected "ws://host:port" or "wss://host"');
   }
-  return (address, dialOptions) => {
+  return builtInDialer((address, dialOptions) => {
     assertAddressArgument(address);
     const { protocol, tls = {}, signal } = dialOptions;
     if (Object.values(tls).some((value) => value !== undefined)) {
@@ -48,7 +48,7 @@ export function webSocketDialer(url: string | URL, options: WebSocketDialerOptio
     target.searchParams.set("protocol", protocol);
     const socket = new WebSocket(target.href, [RELAY_PROTOCOL, TOKEN_PREFIX + token]);
     return toDuplex(socket, { relay: target.host, signal });
-  };
+  });
 }
 
 /** Resolves when the socket is open, and closes it when the signal aborts. */
