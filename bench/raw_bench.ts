@@ -92,7 +92,7 @@ async function contractFloor(pd: string): Promise<Subject> {
   const parts = await connectWith(pd, { dataMode: "mixed" }, { resolve: resolveSettings, assemble });
   const ts = await parts.pd().timestamp();
   const calls: Readonly<Record<string, Call>> = {
-    scan: (iteration) => flatScan(parts.session, key(iteration), SCAN_ROWS),
+    scan: (iteration) => flatScan(parts.rawSession(), key(iteration), SCAN_ROWS),
     snapshotBatchGet: (iteration) => flatBatchGet(parts.txn(), ts, batchKeys(iteration)),
   };
   return {

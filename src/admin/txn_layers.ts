@@ -46,7 +46,7 @@ export interface TxnLayers extends TxnCoreLayers {
 
 /** Creates the shared components. `routing` must use transactional key encoding. */
 export function createTxnLayers(
-  { settings, pd, routing, stores, targets, closing, running, limiter, onUse, shared }: {
+  { settings, pd, routing, stores, targets, closing, running, limiter, onUse, shared, pipelining }: {
     readonly settings: Settings;
     readonly pd: PdService;
     readonly routing: Routing & { readonly regions: RegionCache };
@@ -57,6 +57,7 @@ export function createTxnLayers(
     readonly limiter: BurstLimiter;
     readonly onUse: () => void;
     readonly shared: SharedSafePoint;
+    readonly pipelining: TransactionsDependencies["pipelining"];
   },
 ): TxnCoreLayers {
   const { environment, observe } = settings;
@@ -110,6 +111,7 @@ export function createTxnLayers(
     locks: locksOf(routing),
     locksOf,
     safePoint,
+    pipelining,
     finish: (deadline) => background.close(deadline),
   };
 }

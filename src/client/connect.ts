@@ -42,7 +42,7 @@ export async function connect(
 
 /** Creates the client, and starts periodic GC if `gcSchedule` is set. */
 function clientWithGc(layers: ClientLayers): Client {
-  const { gcSchedule: gc, environment, observe } = layers.session.settings;
+  const { gcSchedule: gc, environment, observe } = layers.settings;
   if (gc === undefined) return new ConnectedClient(layers, {});
   const gcAbort = new AbortController();
   // Stop GC first: a graceful close waits for running calls, and a GC run takes minutes.

@@ -32,13 +32,16 @@ import type { AdminContext } from "../admin/context.ts";
 export class ConnectedClient extends ConnectedTxnClient implements Client {
   readonly #layers: ClientLayers;
   readonly #defaults: CallOptions;
-  readonly raw: Raw;
+  #raw: Raw | undefined;
 
   constructor(layers: ClientLayers, defaults: CallOptions) {
     super(layers, defaults, () => startFeeds(layers, { mode: "txn", defaults }));
     this.#layers = layers;
     this.#defaults = defaults;
-    this.raw = createRaw(layers.session, defaults);
+  }
+
+  get raw(): Raw {
+    return this.#raw ??= createRaw(this.#layers.rawSession(), this.#defaults);
   }
 
   get pd(): Pd {
@@ -50,7 +53,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   get ranges(): Ranges {
-    return createRanges(this.#layers, {
+    return createRanges({ ...this.#layers, txn: this.#layers.admin }, {
       defaults: this.#defaults,
       changes: (range, options) => this.changes(range, { ...options, dataMode: "txn" }),
     });
@@ -113,7 +116,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   }
 
   #adminContext(): AdminContext {
-    return { ...this.#layers.txn(), defaults: this.#defaults };
+    return { ...this.#layers.admin(), defaults: this.#defaults };
   }
 
   #startFeeds(mode: ChangesOptions["dataMode"]): Promise<FeedOpener> {
@@ -122,7 +125,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
 
   /** Each data mode has its own key encoding and region cache. */
   #sessionFor(keys: Command<unknown, unknown>["keys"]): Session {
-    if (keys === "raw") return this.#layers.session;
+    if (keys === "raw") return this.#layers.rawSession();
     return keys === "txn" ? this.#layers.txn().session : this.#layers.anySession();
   }
 }
@@ -132,13 +135,13 @@ async function startFeeds(
   layers: ClientLayers,
   { mode, defaults }: { readonly mode: ChangesOptions["dataMode"]; readonly defaults: CallOptions },
 ): Promise<FeedOpener> {
-  const { clusterId, session: { settings } } = layers;
+  const { clusterId, settings } = layers;
   const { createFeedOpener } = await loadModule(
     settings.environment.clock,
     import("../changes/reader.ts"),
   );
   const feed = await layers.feeds(mode ?? (settings.dataMode === "raw" ? "raw" : "txn"));
-  const txn = layers.txn();
+  const txn = layers.admin();
   const context = {
     ...txn,
     session: feed.session,

@@ -37,6 +37,7 @@ import type { CachingTransport } from "../rpc/metadata_cache.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { SharedServiceMode } from "../pd/microservices/service_mode.ts";
 import type { Settings } from "../config/settings.ts";
+import type { PipelineFactory } from "../txn/pipelined/source.ts";
 import type { SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import { createKeyCodec, type KeyspaceIdentity, storeCodecSelector } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
@@ -44,8 +45,11 @@ import { Shutdown } from "./shutdown.ts";
 import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
 
 export interface CoreLayers {
-  /** The session for raw data. */
-  readonly session: Session;
+  readonly settings: Settings;
+  /** Aborted when the client closes. */
+  readonly closing: AbortSignal;
+  /** Returns a session for raw data. The raw layers are created on first use. */
+  readonly rawSession: () => Session;
   /**
    * A session for mode-independent calls, such as health checks. It uses the key encoding of the current data
    * mode.
@@ -83,6 +87,7 @@ export interface CoreOptions {
   /** The client closes only a transport that it created from a factory. */
   readonly transport: Transport | TransportFactory;
   readonly throttleOf?: (pd: PdService, settings: Settings) => Throttle | undefined;
+  readonly pipelining?: PipelineFactory | undefined;
   /** Whether to prefetch metadata, which saves round trips on the first call. */
   readonly prefetches?: boolean | undefined;
 }
@@ -296,9 +301,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
     return { regions, sender, concurrency: settings.regionConcurrency };
   };
 
-  const rawLayers: ModeLayers = { pd, routing: routingOf(api, pd.meta) };
-  const session: Session = { routing: rawLayers.routing, ...sessionBase, onUse: () => useMode("raw") };
-
+  let raw: ModeLayers | undefined;
   let txn: ModeLayers & { readonly layers: TxnCoreLayers } | undefined;
   const openTxn = (): NonNullable<typeof txn> => {
     const txnKeys = createKeyCodec(settings, keyspace, "txn");
@@ -313,17 +316,18 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       targets: storeTargets,
       onUse: () => useMode("txn"),
       shared: sharedByKeyspace(),
+      pipelining: options.pipelining,
     });
     return { layers, routing, pd: txnPd };
   };
   const layersFor = (mode: DataMode | undefined): ModeLayers =>
-    mode === "txn" ? txn ??= openTxn() : rawLayers;
+    mode === "txn" ? txn ??= openTxn() : raw ??= { pd, routing: routingOf(api, pd.meta) };
 
   // Disable idle suspension, which would stop the timers of the region refresh and the GC schedule.
   if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleDetector?.hold();
   if (settings.regionsRefreshMs > 0) {
     const { regionsRefreshMs: intervalMs } = settings;
-    const caches = () => [rawLayers, txn].flatMap((modeLayers) => modeLayers?.routing.regions ?? []);
+    const caches = () => [raw, txn].flatMap((modeLayers) => modeLayers?.routing.regions ?? []);
     startRefresh({ environment, observe, intervalMs, closing: closing.signal, caches });
   }
 
@@ -337,14 +341,16 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       throttle?.close(closing.reason);
       await txn?.layers.finish(deadline);
       client.close();
-      rawLayers.routing.regions.close();
+      raw?.routing.regions.close();
       txn?.routing.regions.close();
       await stores.close();
       await core.close();
     },
   });
   return {
-    session,
+    settings,
+    closing: closing.signal,
+    rawSession: () => ({ routing: layersFor("raw").routing, ...sessionBase, onUse: () => useMode("raw") }),
     anySession: () => ({ routing: layersFor(guard.mode).routing, ...sessionBase }),
     clusterId,
     regions: () => layersFor(guard.mode).routing.regions,

@@ -32,7 +32,7 @@ export interface ClientInternals {
 export const INTERNALS: unique symbol = Symbol.for("@tikv/client/internals");
 
 export function createInternals(layers: CoreLayers, feeds: ClientInternals["feeds"]): ClientInternals {
-  const { environment, observe } = layers.session.settings;
+  const { environment, observe } = layers.settings;
   return {
     environment,
     feeds,

@@ -36,8 +36,8 @@ export interface ClientLayers extends CoreLayers {
   readonly pd: () => Pd;
   /** The registry of backups, which range deletions check first. */
   readonly backups: () => BackupRegistry;
-  /** The transaction layers, created on first use. */
-  readonly txn: () => TxnLayers;
+  /** The transaction layers with those for GC, created on first use. */
+  readonly admin: () => TxnLayers;
   /** The state shared by change feeds, created on first use. */
   readonly feeds: (mode: "raw" | "txn") => Promise<FeedDependencies>;
   /** Returns the key ranges to which a GC state applies. */
@@ -54,13 +54,15 @@ export interface AssembleOptions extends Pick<CoreOptions, "endpoints" | "settin
 /** Connects to PD and creates all layers. Releases all resources on failure. */
 export async function assemble(options: AssembleOptions, deadline: Deadline): Promise<ClientLayers> {
   const { settings, transport = createHttp2Transport } = options;
-  const core = await assembleCore({ ...options, transport, throttleOf }, deadline);
+  const core = await assembleCore(
+    { ...options, transport, throttleOf, pipelining: PIPELINE_FACTORY },
+    deadline,
+  );
   let layers: TxnLayers | undefined;
-  const txn = (): TxnLayers => layers ??= { ...withGc(core), pipelining: PIPELINE_FACTORY };
   const pdClients: Partial<Record<DataMode, Pd>> = {};
   return {
     ...core,
-    txn,
+    admin: () => layers ??= withGc(core),
     pd: () => {
       const mode = core.guard.mode === "txn" ? "txn" : "raw";
       return pdClients[mode] ??= createPdClient(core, mode);
@@ -107,7 +109,7 @@ function createPdClient(core: CoreLayers, mode: DataMode): Pd {
 }
 
 function createFeedFactory(core: CoreLayers): ClientLayers["feeds"] {
-  const { transport, clusterId, stores, guard, keyspace, session: { settings, closing } } = core;
+  const { transport, clusterId, stores, guard, keyspace, settings, closing } = core;
   const { environment: { clock }, connectionsPerStore: connectionIndex } = settings;
   const openStreams = async (): Promise<FeedDependencies["streams"]> => {
     const { FeedStreams } = await loadModule(clock, import("../changes/feed_streams.ts"));
@@ -149,8 +151,8 @@ function openGcScanner(core: CoreLayers, state: PdGcState): LockScanner {
  * configured for `mode` or has used no other, or if its mode is unknown and the cluster has only raw data.
  */
 async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation): Promise<void> {
-  const { guard: { exclusiveMode, hasUsedBoth }, session: raw } = core;
-  if (exclusiveMode === mode || raw.settings.apiVersion === "v1ttl") return;
+  const { guard: { exclusiveMode, hasUsedBoth }, settings } = core;
+  if (exclusiveMode === mode || settings.apiVersion === "v1ttl") return;
   if (exclusiveMode === undefined && !hasUsedBoth && await hasOnlyRawData(core, operation)) return;
   const cause = hasUsedBoth
     ? "this client has used both"
@@ -164,7 +166,7 @@ async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation
   );
 }
 
-async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: Operation): Promise<boolean> {
+async function hasOnlyRawData({ rawSession, txn }: CoreLayers, { deadline }: Operation): Promise<boolean> {
   const options = () => ({ timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
   // These probe reads must not determine the client's data mode.
   const probeSession = <S extends Session>(session: S): S => ({
@@ -187,6 +189,6 @@ async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: O
     // raw scan below throws.
     isTxnRejected = true;
   }
-  const rawKeys = await createRaw(probeSession(raw), options()).scanKeys({}, { limit: 1 }).toArray();
+  const rawKeys = await createRaw(probeSession(rawSession()), options()).scanKeys({}, { limit: 1 }).toArray();
   return isTxnRejected || rawKeys.length > 0;
 }

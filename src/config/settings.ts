@@ -61,7 +61,7 @@ export function buildSettings(
   const { clock } = checked.environment;
   const dials = checked.slowCallMs === Infinity ? undefined : new DialTimes(clock);
   const observe = createObserver({
-    ...checked,
+    observe: checked.observe,
     logger,
     meter: meter && createMeterObserver?.(meter, checked.keyspace),
     dials,
