@@ -40,7 +40,7 @@ export async function commitWrites(context: CommitContext, operation: Operation)
     // Validate even without writes: locking reads and `current` statements may have read at different
     // timestamps.
     await createValidator(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
-    await locks.rollBack(operation.fork({ isolatesUndetermined: true }));
+    if (locks.mayHold) await locks.rollBack(operation.fork({ isolatesUndetermined: true }));
     return { commitTs: undefined, path: "none" };
   }
   const { mutations } = plan;

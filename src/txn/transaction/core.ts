@@ -316,9 +316,8 @@ export class TransactionCore implements TransactionData {
     CommitResult
   > {
     if (this.#state.name !== "active") return Promise.reject(notActiveError("commit", this.#state));
-    const { names } = this.#calls;
-    if (names.length > 0) {
-      const pendingNames = names.map((name) => `"${name}"`).join(", ");
+    if (!this.#calls.isIdle) {
+      const pendingNames = this.#calls.names.map((name) => `"${name}"`).join(", ");
       return Promise.reject(
         new TikvError("misuse", `Cannot commit: ${pendingNames} is still running; await every call first`),
       );
@@ -412,7 +411,7 @@ export class TransactionCore implements TransactionData {
 
   /** Whether the transaction may hold locks or has calls in flight. */
   get #needsCleanup(): boolean {
-    return this.locks.mayHold || this.#calls.names.length > 0;
+    return this.locks.mayHold || !this.#calls.isIdle;
   }
 
   /** Stops the heartbeat and the pipeline, aborts in-flight calls and frees the buffered values. */
