@@ -47,5 +47,5 @@ export interface CachingTransport extends Transport {
 
 /** Shorter than the client's 15-second store refresh interval. */
 const TTL_MS = 10_000;
-/** A record has one page of regions, typically 50 kB. A cluster needs one record, plus one per keyspace. */
+/** A record has one page of regions, typically 50 kB. A cluster needs one, plus one per keyspace and PD address. */
 const MAX_RECORDS = 32;

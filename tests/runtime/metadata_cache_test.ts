@@ -269,6 +269,16 @@ test("a shared safe point expires by the age of its load, not of the client that
   await assert.rejects(snapshot.get("key"), { kind: "snapshot-too-old" });
 });
 
+test("a client that modifies the PD members it received does not affect the next client", async () => {
+  await using cluster = await Playground.start(TXN);
+  const { open } = sharedTransport();
+  for (let round = 0; round < 2; round++) {
+    await using client = await open(cluster.pdAddresses);
+    const [member] = await client.pd.members();
+    assert.deepEqual((member?.clientUrls as string[]).splice(0), [`http://${cluster.pdAddresses[0]}`]);
+  }
+});
+
 test("MetadataCache keeps the latest 32 records and does not share a record between clocks", () => {
   const [cache, clock] = [new MetadataCache(), new ManualClock()];
   const records = Array.from({ length: 33 }, (_, index) => cache.get(`${index}`, clock));

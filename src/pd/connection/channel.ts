@@ -13,6 +13,7 @@ import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Tracing } from "../../async/operation/tracing.ts";
+import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError } from "../../errors.ts";
 import type { PdAddresses } from "./address.ts";
 import { serverAttributes } from "../../observe/tracer.ts";
@@ -42,6 +43,13 @@ export interface PdConnectionConfig extends Settings {
 export interface PdUnaryOptions {
   readonly deadline: Deadline;
   readonly metadata?: Metadata | undefined;
+  /** The last response to the same request. If it repeats, it is not decoded again, so it must not be modified. */
+  readonly last?: Partial<LastResponse> | undefined;
+}
+
+export interface LastResponse {
+  bytes: Uint8Array;
+  message: object;
 }
 
 /** Sends single requests to a given PD member, without retries or routing. */
@@ -78,7 +86,12 @@ export class PdChannel {
         encode(method.input, request),
         wireOptions,
       );
-      return decode(method.output, response.message, endpoint);
+      const { last = {} } = options;
+      if (last.bytes === undefined || !equalBytes(last.bytes, response.message)) {
+        last.message = decode(method.output, response.message, endpoint);
+        last.bytes = response.message;
+      }
+      return last.message as MessageShape<O>;
     });
   }
 

@@ -2,13 +2,13 @@
 
 import * as compact from "../../../gen/compact.ts";
 import type { GetMembersResponse } from "../../../gen/pdpb_pb.ts";
-import type { Timer } from "../../async/time/clock.ts";
+import { systemClock, type Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { Canceler } from "../../async/sync/canceler.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { type ErrorKind, TikvError, TimeoutError } from "../../errors.ts";
 import { type MemberUrl, memberUrl, schemeError } from "./address.ts";
-import type { PdChannel, PdConnectionConfig } from "./channel.ts";
+import type { LastResponse, PdChannel, PdConnectionConfig } from "./channel.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { RpcError } from "../../rpc/grpc_status.ts";
 import type { Settings } from "../../config/settings.ts";
@@ -181,7 +181,9 @@ export class Members {
   }
 
   #getMembers(address: string, deadline: Deadline): Promise<GetMembersResponse> {
-    return this.#channel.unary(address, compact.PD_GetMembers, {}, { deadline });
+    // The record is validated by its bytes, so any clock will do.
+    const last = this.#options.transport.metadataCache?.get<LastResponse>(address, systemClock);
+    return this.#channel.unary(address, compact.PD_GetMembers, {}, { deadline, last });
   }
 
   #toMembership(response: GetMembersResponse, address: string): Membership {
@@ -204,8 +206,8 @@ export class Members {
     const members = response.members.map((member) => ({
       id: member.memberId,
       name: member.name,
-      clientUrls: member.clientUrls,
-      peerUrls: member.peerUrls,
+      clientUrls: [...member.clientUrls],
+      peerUrls: [...member.peerUrls],
       isLeader: member.memberId === leader.memberId,
       version: member.binaryVersion,
     }));
