@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // An HTTP/2 client connection (RFC 9113) without I/O: bytes go in through `receive()` and out through `takeOutput()`.
 
-import { joinBytes } from "../../bytes/concat.ts";
+import { EMPTY, joinBytes } from "../../bytes/concat.ts";
 import { H2_ERROR, type Http2Peer } from "../http2/connector.ts";
 import type { Metadata } from "../transport.ts";
 import {
@@ -62,10 +62,10 @@ export class Connection implements Http2Peer, StreamHost {
   constructor(windowBytes: number, onOutput: (canWait?: boolean) => void) {
     this.#windowBytes = windowBytes;
     this.#onOutput = () => {};
-    const payload = new Uint8Array([
-      ...setting(ENABLE_PUSH, 0),
-      ...setting(INITIAL_WINDOW_SIZE, windowBytes),
-      ...setting(MAX_HEADER_LIST_SIZE, MAX_HEADER_BYTES),
+    const payload = joinBytes([
+      setting(ENABLE_PUSH, 0),
+      setting(INITIAL_WINDOW_SIZE, windowBytes),
+      setting(MAX_HEADER_LIST_SIZE, MAX_HEADER_BYTES),
     ]);
     this.#send({ type: FRAME.SETTINGS, flags: 0, streamId: 0, payload });
     // An increment of 0 is a protocol error.
@@ -262,7 +262,7 @@ export class Connection implements Http2Peer, StreamHost {
     settings.initialWindowSize = windowSize;
     if (delta !== 0) { for (const stream of this.#streams.values()) this.#adjustWindow(stream, delta); }
     this.#hasSettings = true;
-    this.#sendAck({ type: FRAME.SETTINGS, flags: FLAG.ACK, streamId: 0, payload: new Uint8Array(0) });
+    this.#sendAck({ type: FRAME.SETTINGS, flags: FLAG.ACK, streamId: 0, payload: EMPTY });
     this.#listeners.remoteSettings?.();
   }
 
@@ -309,8 +309,8 @@ export class Connection implements Http2Peer, StreamHost {
   }
 }
 
-function setting(id: number, value: number): number[] {
-  return [0, id, value >>> 24, value >>> 16, value >>> 8, value];
+function setting(id: number, value: number): Uint8Array {
+  return Uint8Array.of(0, id, value >>> 24, value >>> 16, value >>> 8, value);
 }
 
 function checkedWindow(bytes: number): number {

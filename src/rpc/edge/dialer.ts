@@ -94,7 +94,7 @@ export async function openChannel(dial: Dialer, config: ChannelConfig): Promise<
     signal.addEventListener("abort", close, { once: true });
     return {
       // Convert to a plain Uint8Array, because Buffer.slice() does not copy.
-      read: () => reader.read().then(({ value }) => value && toPlainBytes(value)).catch(rethrow),
+      read: () => reader.read().then(({ value }) => value && toPlainBytes(value), rethrow),
       write: (chunk) => writer.write(chunk).catch(rethrow),
     };
   } catch (error) {
@@ -119,7 +119,7 @@ export function assertAddressArgument(address: unknown): void {
 
 function toPlainBytes(chunk: Uint8Array): Uint8Array {
   if (ArrayBuffer.isView(chunk)) return new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength);
-  throw new TikvError("unsupported", 'the chunks of the dialer\'s "readable" must be Uint8Arrays');
+  rethrow(new TikvError("unsupported", 'the chunks of the dialer\'s "readable" must be Uint8Arrays'));
 }
 
 function rethrow(error: unknown): never {

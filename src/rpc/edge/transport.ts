@@ -11,7 +11,7 @@ import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 import { exchangeOverStreams } from "./http1.ts";
 import { Canceler } from "../../async/sync/canceler.ts";
 import { microtask, systemClock, type Timer } from "../../async/time/clock.ts";
-import { concatBytes } from "../../bytes/concat.ts";
+import { joinBytes } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
 import { ConnectionLost, toConnectionLost } from "../http2/connection_lost.ts";
 import {
@@ -65,8 +65,8 @@ class StreamDial implements PendingDial {
   #defers = false;
   #deferTimer: Timer | undefined;
   #resumeReading: (() => void) | undefined;
-  /** The first received bytes, to identify a peer that does not speak HTTP/2. */
-  #firstBytes: Uint8Array = new Uint8Array(0);
+  /** The chunks received before SETTINGS, to identify a peer that does not speak HTTP/2. */
+  #firstChunks: Uint8Array[] = [];
 
   constructor(
     dial: Dialer,
@@ -109,8 +109,7 @@ class StreamDial implements PendingDial {
     this.#scheduleFlush();
     for (let chunk = await channel.read(); chunk !== undefined; chunk = await channel.read()) {
       if (signal.aborted) return;
-      const freeBytes = SNIFF_BYTES - this.#firstBytes.length;
-      if (freeBytes > 0) this.#firstBytes = concatBytes(this.#firstBytes, chunk.subarray(0, freeBytes));
+      if (this.#stage === "settings") this.#firstChunks.push(chunk);
       this.#connection.receive(chunk);
       if (!this.#defers || this.#connection.streams > 0) continue;
       this.#defer();
@@ -123,6 +122,7 @@ class StreamDial implements PendingDial {
   #onSettings(): void {
     if (this.#stage !== "settings") return;
     this.#stage = "connected";
+    this.#firstChunks = [];
     const h2 = this.#connection;
     const destroy = (): void => this.#end(H2_ERROR.NO_ERROR);
     this.#listener.onConnected({
@@ -151,7 +151,7 @@ class StreamDial implements PendingDial {
     this.#deferTimer = undefined;
     this.#resumeReading?.();
     const channel = this.#channel;
-    if (this.#isFlushing || channel === undefined) return;
+    if (this.#isFlushing || channel === undefined || this.#stage === "over") return;
     this.#isFlushing = true;
     microtask(() => void this.#flush(channel));
   }
@@ -172,8 +172,8 @@ class StreamDial implements PendingDial {
 
   #fail(error: unknown): void {
     if (this.#stage === "over") return;
-    const mayBeNonHttp2 = this.#stage === "settings" && this.#firstBytes.length > 0;
-    const diagnosis = mayBeNonHttp2 ? describePeer(this.#firstBytes) : undefined;
+    const firstBytes = joinBytes(this.#firstChunks).subarray(0, SNIFF_BYTES);
+    const diagnosis = firstBytes.length > 0 ? describePeer(firstBytes) : undefined;
     const lostError = diagnosis === undefined
       ? toConnectionLost(error)
       : new ConnectionLost(diagnosis, { cause: new TikvError("protocol", diagnosis, { cause: error }) });
