@@ -13,7 +13,7 @@ type Call = (client: Client) => Promise<unknown>;
 const SHORT_TIMEOUT = { timeoutMs: 50 };
 
 async function drain(entries: AsyncIterable<unknown>): Promise<void> {
-  for await (const _ of entries) {}
+  for await (const _ of entries) { /* Discard the entries. */ }
 }
 
 /** Asserts that the stack includes both the transaction callback and the caller of `transaction()`. */
