@@ -271,6 +271,8 @@ async function replaceConstraintCheck(
   if (failure.conflictCommitTs <= txn.startTs || failure.conflictCommitTs > readTs) return false;
   const mutation = batch.mutations.find(({ key }) => equalBytes(key, failure.key));
   if (lockInserts === undefined || mutation?.check !== "constraint") return false;
+  // At the default assertion level, TiKV does not check the assertion of a key with DO_PESSIMISTIC_CHECK.
+  if (mutation.assertion !== "none") return false;
   await lockInserts([mutation.key], operation);
   mutation.check = "lock";
   return true;

@@ -210,39 +210,72 @@ for (const conflict of ["written", "locked"] as const) {
     }));
 }
 
+/**
+ * Runs a call whose second attempt waits for a pre-lock, while another client writes or rolls back "z". That
+ * record is therefore between the attempt's startTs and readTs.
+ */
+async function runWithRecordBeforeReadTs(
+  fixture: ClientFixture,
+  { record, write, options }: {
+    readonly record: "rollback" | "put";
+    readonly write: (txn: Transaction) => void;
+    readonly options?: TransactionOptions;
+  },
+): Promise<{ readonly runs: number; readonly outcome: string }> {
+  const other = await fixture.open();
+  const holder = await fixture.run(other.begin({ mode: "pessimistic" }));
+  const release = async (): Promise<void> => {
+    await fixture.sleep(500);
+    const writer = await other.begin({ commit: "2pc", acceptsCommitTs: () => record === "put" });
+    writer.put("z", "theirs");
+    await writer.commit().catch(() => {});
+    await fixture.sleep(100);
+    await holder.rollback();
+  };
+  let runs = 0;
+  const outcome = await fixture.run(
+    fixture.client.transaction(async (txn) => {
+      await txn.sub("", CODECS).increment("hot");
+      write(txn);
+      if (++runs > 1) return;
+      await increment(other);
+      await holder.lock(["hot"]);
+      void release();
+    }, options).then(() => "committed", (error: TikvError) => error.kind),
+  );
+  await fixture.run(fixture.sleep(100));
+  return { runs, outcome };
+}
+
 for (const lazy of [false, true]) {
   for (const record of ["rollback", "put"] as const) {
     test(`a ${record} between startTs and readTs is no write conflict for ${lazy ? "a lazy insert" : "a blind put"}`, async () => {
       await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
-      const other = await fixture.open();
-      const holder = await fixture.run(other.begin({ mode: "pessimistic" }));
-      // Writes "z" after the retry's startTs, and then releases the key that the retry is waiting for.
-      const release = async (): Promise<void> => {
-        await fixture.sleep(500);
-        const writer = await other.begin({ commit: "2pc", acceptsCommitTs: () => record === "put" });
-        writer.put("z", "theirs");
-        await writer.commit().catch(() => {});
-        await fixture.sleep(100);
-        await holder.rollback();
-      };
-      let runs = 0;
-      const outcome = await fixture.run(
-        fixture.client.transaction(async (txn) => {
-          await txn.sub("", CODECS).increment("hot");
-          if (lazy) txn.insert("z", "mine", { lazy });
-          else txn.put("z", "mine");
-          if (++runs > 1) return;
-          await increment(other);
-          await holder.lock(["hot"]);
-          void release();
-        }).then(() => "committed", (error: TikvError) => error.kind),
-      );
-      await fixture.run(fixture.sleep(100));
+      const { runs, outcome } = await runWithRecordBeforeReadTs(fixture, {
+        record,
+        write: (txn) => lazy ? txn.insert("z", "mine", { lazy }) : txn.put("z", "mine"),
+      });
       const expected = lazy && record === "put" ? ["key-exists", "theirs"] : ["committed", "mine"];
       assert.deepEqual([runs, outcome, await fixture.valueOf("z")], [2, ...expected]);
       assert.deepEqual(await fixture.lockedKeys(), []);
     });
   }
+}
+
+for (const assertions of ["fast", "strict"] as const) {
+  test(`a put between startTs and readTs fails a ${assertions} assertion that the key does not exist`, async () => {
+    await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
+    const { outcome } = await runWithRecordBeforeReadTs(fixture, {
+      record: "put",
+      write: (txn) => {
+        txn.put("z", "mine");
+        txn.assertNotExists("z");
+      },
+      options: { assertions },
+    });
+    assert.deepEqual([outcome, await fixture.valueOf("z")], ["assertion-failed", "theirs"]);
+    assert.deepEqual(await fixture.lockedKeys(), []);
+  });
 }
 
 test("inserting an existing pre-locked key fails the commit, even if the key is then deleted", () =>
