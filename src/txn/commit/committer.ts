@@ -37,6 +37,7 @@
 import { CommitRole, type KeyError } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
+import { KeySet } from "../../bytes/key_map.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
 import { STALE } from "../../region/stale.ts";
 import type { CommitBody } from "../../rpc/commands/bodies.ts";
@@ -119,12 +120,13 @@ function rollBackInBackground(state: CommitState): void {
   }
   // Skip the keys that were never locked. BatchRollback would write a rollback record, and hold the key's
   // scheduler latch for a Raft round trip, which on a hot key delays the transactions that can commit.
-  const rejected = new Set(
-    state.batches.flatMap((batch) => batch.isRejected === true ? batch.mutations : []),
-  );
-  const keys = mutations.filter((mutation) => !rejected.has(mutation) || isLocked(mutation))
-    .map(({ key }) => key);
-  if (keys.length === 0) return;
+  const rejected = state.batches.flatMap((batch) => batch.isRejected === true ? batch.mutations : []);
+  const skipped = new KeySet(rejected.flatMap((mutation) => isLocked(mutation) ? [] : mutation.key));
+  if (skipped.size === mutations.length) return;
+  // Even a rejected primary needs a rollback record if another key was locked. Once client-go has encountered
+  // that lock, it polls the primary until it finds a record or the TTL expires (`getTxnStatusFromLock`).
+  const isPrimaryRejected = skipped.delete(primary);
+  const keys = mutations.map(({ key }) => key).filter((key) => !skipped.has(key));
   startInBackground(txn, { kind: "clean-up", budgetMs: CLEANUP_TIMEOUT_MS }, async (operation) => {
     const sender = idempotentSender(txn.session.routing.sender);
     const send: SendKeys = async ({ region, items }, child) => {
@@ -139,10 +141,8 @@ function rollBackInBackground(state: CommitState): void {
     };
     // Roll back the primary first: if it could still commit after a secondary is rolled back, the transaction
     // would not be atomic. A rejected primary cannot commit.
-    const secondaries = keys.some((key) => equalBytes(key, primary))
-      ? await sendPrimary(txn, { keys, primary }, { operation, send })
-      : keys;
-    await sendKeys(txn, secondaries, { operation, send });
+    const rest = isPrimaryRejected ? keys : await sendPrimary(txn, { keys, primary }, { operation, send });
+    await sendKeys(txn, rest, { operation, send });
   });
 }
 

@@ -259,8 +259,8 @@ test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback
 });
 
 for (const commit of ["2pc", "async"] as const) {
-  for (const [conflicts, rolledBack] of [["a", ["x"]], ["x", ["a"]], ["ax", []]] as const) {
-    test(`${commit}: after conflicts on "${conflicts}", only the prewritten keys are rolled back`, async () => {
+  for (const [conflicts, rolledBack] of [["a", ["a", "x"]], ["x", ["a"]], ["ax", []]] as const) {
+    test(`${commit}: after conflicts on "${conflicts}", only the prewritten keys and their primary are rolled back`, async () => {
       await using fixture = await CommitFixture.start();
       const txn = await fixture.beginWithWrites(["a", "x"], { commit });
       for (const key of conflicts) await fixture.base.put(key);

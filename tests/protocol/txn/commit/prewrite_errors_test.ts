@@ -121,7 +121,7 @@ test("[TXN-076] [TXN-086] a failed assertion does not cancel the other prewrite 
   fixture.fault({ method: "KvPrewrite", key: "x" }, fault.delay(100));
   await assert.rejects(fixture.run(txn.commit()), { kind: "assertion-failed" });
   await fixture.settle(1_000);
-  assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback"]);
+  assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
   assert.deepEqual(await fixture.locked(), []);
 });
 
