@@ -29,9 +29,9 @@ import { ProtocolViolation } from "./frames.ts";
 /**
  * Returns a value for the `transport` option of `connect()` that speaks HTTP/2 on the dialer's streams. It
  * holds no connections, so it can be created at module scope and used for any number of clients. Those
- * clients share store and region metadata for up to 10 seconds, which saves a new client most
- * of its PD requests. A client's first few requests use no long-lived streams, so that it closes without a
- * round trip.
+ * clients share store and region metadata and the GC safe point for up to 10 seconds, which saves a new
+ * client most of its PD requests. A client's first few requests use no long-lived streams, so that it closes
+ * without a round trip.
  *
  * Timeouts, keepalive, errors and undetermined writes behave as with the default transport. TLS is the dialer's
  * responsibility.
