@@ -14,6 +14,7 @@ import type { Settings } from "../config/settings.ts";
 import type { GcBarriers } from "./gc/barriers.ts";
 import type { SafePointQuery } from "./gc/safe_point_query.ts";
 import { KeyQueue } from "../txn/contention/key_queue.ts";
+import { RemoteContention } from "../txn/contention/remote_contention.ts";
 import { Latches } from "../txn/commit/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
@@ -95,6 +96,7 @@ export function createTxnLayers(
       background,
       stores: targets,
       keyQueue: new KeyQueue(environment.clock),
+      contendedLocks: new RemoteContention(environment.clock),
       latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
       limits: {
         batchBytes: settings.commitBatchBytes,

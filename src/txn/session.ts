@@ -6,6 +6,7 @@ import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";
 import type { KeyQueue } from "./contention/key_queue.ts";
+import type { RemoteContention } from "./contention/remote_contention.ts";
 import type { Latches } from "./commit/latches.ts";
 import type { CommitLimits } from "./commit/limits.ts";
 
@@ -32,6 +33,8 @@ export interface TxnSession extends Session {
   readonly stores?: StoreTargets | undefined;
   /** Schedules the transactions of this client that have conflicted. */
   readonly keyQueue?: KeyQueue | undefined;
+  /** The keys on which this client's multi-key lock calls have recently had to wait. */
+  readonly contendedLocks?: RemoteContention | undefined;
   /** Detects conflicts between this client's commits locally. */
   readonly latches?: Latches | undefined;
   /** Overrides of `COMMIT_LIMITS`, from client options or tests. */

@@ -11,6 +11,8 @@ import { KeySet } from "../../bytes/key_map.ts";
 import type { LockedKey, LockTarget } from "./pessimistic_request.ts";
 
 export interface LockSteps {
+  /** Whether a recent call had to wait for the key. */
+  readonly isContended: (target: LockTarget) => boolean;
   /** Locks one key, waiting if necessary. */
   readonly wait: (target: LockTarget) => Promise<LockedKey[]>;
   /** Locks batches without waiting, and reports one key of each blocked batch. */
@@ -40,8 +42,10 @@ export async function lockInOrder(targets: readonly LockTarget[], steps: LockSte
   for (let run = runs.pop(); run !== undefined; run = runs.pop()) {
     const [first] = run;
     if (first === undefined) continue;
-    if (run.length === 1) {
+    // Skip a no-wait batch that would probably fail.
+    if (run.length === 1 || (run.length <= MAX_SEQUENTIAL_KEYS && run.some(steps.isContended))) {
       locked.push(...await steps.wait(first));
+      runs.push(run.slice(1));
       continue;
     }
     const blockers: Uint8Array[] = [];
@@ -58,11 +62,10 @@ export async function lockInOrder(targets: readonly LockTarget[], steps: LockSte
     const blockerIndex = Math.min(Math.max(firstUnlocked, lowerBound(run, blocker)), run.length - 1);
     if (run.length - firstUnlocked <= MAX_SEQUENTIAL_KEYS) {
       runs.push(...run.slice(firstUnlocked).reverse().map((target) => [target]));
-    } else {runs.push(
-        run.slice(blockerIndex + 1),
-        run.slice(blockerIndex, blockerIndex + 1),
-        run.slice(firstUnlocked, blockerIndex),
-      );}
+    } else {
+      const [before, after] = [run.slice(firstUnlocked, blockerIndex), run.slice(blockerIndex + 1)];
+      runs.push(after, run.slice(blockerIndex, blockerIndex + 1), before);
+    }
   }
   return locked;
 }

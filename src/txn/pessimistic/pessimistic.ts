@@ -298,7 +298,7 @@ export class PessimisticLocks {
       (this.#statementLocks?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
     if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
     const waitUntil = this.#now() + options.waitMs;
-    const { routing: { regions }, oracle } = this.#txn.session;
+    const { routing: { regions }, oracle, contendedLocks } = this.#txn.session;
     // After an orphaned lock is found, stop using no-wait batches. Single-key requests would pay a full
     // server-side wait per orphan, whereas a waiting batch can resolve a whole region's orphans together.
     const owners = { startTs: new Set<bigint>(), hasResolved: false };
@@ -316,11 +316,16 @@ export class PessimisticLocks {
       if (locked.length < batch.length || locked.some(({ conflictTs }) => conflictTs > 0n)) {
         recentTs = undefined;
       }
+      for (const { target: { key }, conflictTs } of locked) {
+        if (conflictTs > 0n) contendedLocks?.add(key);
+        else contendedLocks?.recordUncontendedLock(key);
+      }
       return locked;
     };
     return await lockInOrder(targets, {
       locksPrimaryFirst: this.#primary === undefined &&
         !contains(await regions.locate(first.key, operation), second.key),
+      isContended: ({ key }) => contendedLocks?.has(key) === true,
       wait: (target) => step([target]),
       probe: (batch, onBlocked) => step(batch, owners.hasResolved ? undefined : onBlocked),
       rollBack: (keys) => operation.deadline.race(this.#startRollback(keys), "release locks"),

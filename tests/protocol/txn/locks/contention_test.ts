@@ -118,6 +118,12 @@ test("a blind write to a hot key is pre-locked once it has been overwritten, eve
   assert.ok(result.attempts <= 2.5 * LOAD.calls, `${result.attempts} attempts`);
 });
 
+test("batchGetForUpdate() on contended keys sends about as many requests as manually ordered locking", async () => {
+  const { requests } = await runVirtual(transfer("batchGetForUpdate"), { ...LOAD, calls: 320 });
+  const ordered = await runVirtual(transfer("hand-ordered"), { ...LOAD, calls: 320 });
+  assert.ok(requests <= 1.05 * ordered.requests, `${requests} against ${ordered.requests} requests`);
+});
+
 test("a lock request that timed out in TiKV's wait queue is resent without backoff", async () => {
   const next = transfer("batchGetForUpdate");
   const { failures, trace } = await runVirtual(next, { ...LOAD, callers: 96, requestMs: 20 });
