@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Region errors. Each case is sent with every RPC, unary and batched, and every backend must return the same
+// Region errors. Each case is sent with each applicable RPC, unary and batched, and every backend must return the same
 // error with the same fields.
 
 import assert from "node:assert/strict";

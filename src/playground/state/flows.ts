@@ -6,7 +6,7 @@ import type { Clock } from "../../async/time/clock.ts";
 
 export type FlowKind = "read" | "write";
 
-/** Traffic of one region within the last minute. */
+/** Traffic of one region in the current one-minute window. */
 export interface Flow {
   bytes: number;
   keys: number;

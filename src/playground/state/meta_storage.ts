@@ -107,7 +107,7 @@ export class MetaStorage {
     };
   }
 
-  /** Discards the history before the current revision. */
+  /** Discards the history up to and including the current revision. */
   compact(): void {
     this.#compactRevision = this.#revision;
     this.history.clear();

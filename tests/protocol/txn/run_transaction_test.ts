@@ -168,7 +168,7 @@ const people = defineCollection({
 });
 const ADA = { name: "Ada", city: "London" };
 
-/** Every async method of a transaction, keyed by its name in error messages. */
+/** Async methods of a transaction, keyed by their names in error messages. */
 const ASYNC_METHODS = {
   "txn.get": (txn) => txn.get("other"),
   "txn.batchGet": (txn) => txn.batchGet(["x", "y"]),

@@ -163,7 +163,7 @@ function groupJson({ group_id: id, group_index: index, group_override: override 
   return { id, ...(index === 0 ? {} : { index }), ...(override ? { override } : {}) };
 }
 
-/** Applies a change, and reverts it if some key is left without a voter rule (`checkApplyRules`). */
+/** Applies a change, and reverts it if some key is left with only learner rules (`checkApplyRules`). */
 function applyRuleChange(scheduling: Scheduling, change: () => void): void {
   const savedState = { rules: new Map(scheduling.rules), groups: new Map(scheduling.groups) };
   change();
@@ -177,7 +177,7 @@ function applyRuleChange(scheduling: Scheduling, change: () => void): void {
   throw new PdApiError(500, `[PD:placement:ErrBuildRuleList]build rule list failed, ${reason}`);
 }
 
-/** Whether the voter rules cover the whole key space. */
+/** Whether the non-learner rules cover the whole key space. */
 function coversKeySpace(scheduling: Scheduling): boolean {
   const ranges = [...scheduling.rules.values()].filter(({ role }) => role !== "learner")
     .map(({ start_key, end_key }) => ({ start: parseHex(start_key), end: parseHex(end_key) }))
