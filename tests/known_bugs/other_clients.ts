@@ -11,7 +11,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     patches: [{
       file: "src/txn/commit/prewrite.ts",
       text: "if (response.minCommitTs === 0n) state.fallBack();\n    else state.",
-      replacement: "run.",
+      replacement: "state.",
     }],
     caughtBy: {
       file: "tests/protocol/txn/commit/one_phase_test.ts",

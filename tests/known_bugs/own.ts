@@ -228,7 +228,7 @@ export const OWN: readonly KnownBug[] = [
       file: "src/rpc/batch/oversized_batch.ts",
       text: "this.#shouldCopyField = tag !== RESPONSES_TAG || length <= this.#maxResponseBytes;",
       replacement:
-        'if (tag === RESPONSES && length > this.#maxResponseBytes) throw malformedError("it is too large");',
+        'if (tag === RESPONSES_TAG && length > this.#maxResponseBytes) throw malformedError("it is too large");',
     }],
     caughtBy: {
       file: "tests/protocol/rpc/batch_failure_test.ts",
@@ -361,7 +361,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/cli/commands/changes_test.ts",
       filter: "rejects its source as the target",
-      failure: "0 !== 2 assert.equal(itself.code",
+      failure: "0 !== 2 assert.equal(selfCopyResult.code",
     },
   },
   {
@@ -503,7 +503,7 @@ export const OWN: readonly KnownBug[] = [
     patches: [{
       file: "src/pd/api/service_safe_points.ts",
       text: "return { ts: target, blocker: undefined };",
-      replacement: "return { ts: minimum.ts, blocker: undefined };",
+      replacement: "return { ts: minSafePoint.ts, blocker: undefined };",
     }],
     caughtBy: {
       file: "tests/protocol/admin/gc_old_pd_test.ts",
