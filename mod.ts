@@ -102,7 +102,7 @@ export type {
   WriteConflictReason,
   WriteOutcome,
 } from "./src/errors.ts";
-export type { CallStep, StepTimes, StoreTimes } from "./src/async/operation/call_times.ts";
+export type { CallStep, StepTimes, StoreTimes } from "./src/async/operation/latency_breakdown.ts";
 export type {
   AtomicRaw,
   BatchScanOptions,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { StepTimes, StoreTimes } from "./async/operation/call_times.ts";
+import type { StepTimes, StoreTimes } from "./async/operation/latency_breakdown.ts";
 import { copyBytes } from "./bytes/concat.ts";
 import { toJsonObject } from "./bytes/json_form.ts";
 import type { CallOptions, Timestamp } from "./types.ts";

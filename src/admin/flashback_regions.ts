@@ -100,7 +100,7 @@ export async function prewriteRegions(
         regionOperation,
       );
     } finally {
-      if (regionOperation.pastUncertainty === "in-flight") hasAllResponses = false;
+      if (regionOperation.pastUndeterminedReason === "in-flight") hasAllResponses = false;
     }
   }, operation);
   return hasAllResponses;

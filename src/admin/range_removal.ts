@@ -123,7 +123,7 @@ async function destroyOnAllStores(
       child.deadline.throwIfExpired("destroy a range");
       // Continue, so that the other stores still free their space.
       failures.push({ store, error });
-      if (child.uncertainty !== undefined) undeterminedReasons.push(child.uncertainty);
+      if (child.undeterminedReason !== undefined) undeterminedReasons.push(child.undeterminedReason);
     }
     return undefined;
   }, { operation, concurrency });

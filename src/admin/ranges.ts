@@ -15,7 +15,6 @@ import type { CallOptions } from "../types.ts";
 import type { Pd } from "../pd/client.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { BackupAccess } from "./backup_guard.ts";
-import type { TxnLayers } from "./txn_layers.ts";
 import { checksumRange, type RangeChecksum, type RangeChecksumOptions } from "./range_checksum.ts";
 import {
   cancelFlashback,
@@ -34,7 +33,7 @@ import {
   type SplitRangeOptions,
   type SplitTarget,
 } from "./range_split.ts";
-import type { RangeContext } from "./context.ts";
+import type { RangeContext, TxnLayers } from "./context.ts";
 
 /**
  * Operations on whole key ranges. Keys are raw or transactional according to the client's `dataMode` or, if

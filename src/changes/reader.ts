@@ -7,7 +7,7 @@ import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { anySignal } from "../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp, timestampOf } from "../types.ts";
-import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
+import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/barrier_handle.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { defaultMemoryLimit } from "../async/runtime.ts";
 import type { ChangesOptions } from "./changes_options.ts";
@@ -108,7 +108,7 @@ async function startReader(
   try {
     gcBarrier = await new Deadline(environment.clock, Infinity, startAbort).race(
       pendingBarrier,
-      "hold history",
+      "acquire a GC barrier",
     );
   } catch (error) {
     if (startAbort?.aborted) {

@@ -17,7 +17,7 @@ import type { WatchedState, WatchOptions } from "../changes/watch.ts";
 import type { TransactionOptions } from "../txn/transactions.ts";
 import type { BeginOptions } from "../txn/transaction/options.ts";
 import type { GcOptions, GcResult, GcRetention } from "../admin/gc/collect.ts";
-import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
+import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/barrier_handle.ts";
 import type { Locks } from "../txn/locks/client_locks.ts";
 import type { KeyHistory } from "../admin/key_history.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";

@@ -18,7 +18,7 @@ import type { ChangesOptions } from "../changes/changes_options.ts";
 import type { FeedOpener } from "../changes/reader.ts";
 import { createWatch, type WatchedState, type WatchOptions } from "../changes/watch.ts";
 import { collectGarbage, type GcOptions, type GcResult, type GcRetention } from "../admin/gc/collect.ts";
-import { acquireGcBarrier, type GcBarrierHandle, type GcBarrierOptions } from "../admin/gc/history.ts";
+import { acquireGcBarrier, type GcBarrierHandle, type GcBarrierOptions } from "../admin/gc/barrier_handle.ts";
 import { createLocks, type Locks } from "../txn/locks/client_locks.ts";
 import { type KeyHistory, readKeyHistory } from "../admin/key_history.ts";
 import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";

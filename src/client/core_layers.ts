@@ -42,7 +42,8 @@ import type { SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import { createKeyCodec, type KeyspaceIdentity, storeCodecSelector } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
-import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
+import type { TxnCoreLayers } from "../admin/context.ts";
+import { createTxnLayers, type SafeTsStores } from "./txn_layers.ts";
 
 export interface CoreLayers {
   readonly settings: Settings;

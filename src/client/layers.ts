@@ -7,7 +7,7 @@ import { GcBarriers } from "../admin/gc/barriers.ts";
 import { createLockScanner, type LockScanner } from "../admin/gc/collect.ts";
 import { createSafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { splitOnStores } from "../admin/store_split.ts";
-import type { TxnLayers } from "../admin/txn_layers.ts";
+import type { TxnLayers } from "../admin/context.ts";
 import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";

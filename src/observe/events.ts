@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { StepTimes, StoreTimes } from "../async/operation/call_times.ts";
+import type { StepTimes, StoreTimes } from "../async/operation/latency_breakdown.ts";
 import type { ErrorKind, RetryCause } from "../errors.ts";
 
 /**

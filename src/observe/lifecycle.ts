@@ -2,7 +2,7 @@
 // The lifecycle of a public call, shared by store calls, scan pages and PD calls: admit it, create its operation, run
 // it in a span, add context to its error, and emit its events.
 
-import { LatencyBreakdown } from "../async/operation/call_times.ts";
+import { LatencyBreakdown } from "../async/operation/latency_breakdown.ts";
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Operation } from "../async/operation/operation.ts";
@@ -161,10 +161,10 @@ export class PublicCall {
     const error = this.#error;
     observe({ type: "call", operation, durationMs, error });
     if (this.#times === undefined) return;
-    this.#times.addBackoffs(this.#operation?.causes ?? []);
+    this.#times.addWaits(this.#operation?.waits ?? []);
     if (durationMs <= slowCallMs) return;
-    const { requests, backoffs, steps } = this.#times;
-    observe({ type: "slow-call", operation, durationMs, error, requests, waits: backoffs, steps });
+    const { requests, waits, steps } = this.#times;
+    observe({ type: "slow-call", operation, durationMs, error, requests, waits, steps });
   }
 
   #elapsedMs(): number {

@@ -56,7 +56,9 @@ export async function runPdSubOperation<T>(
   try {
     return await work({ operation: subOperation, deadline: subOperation.deadline });
   } catch (error) {
-    if (subOperation.uncertainty !== undefined) operation.markUndetermined(subOperation.uncertainty);
+    if (subOperation.undeterminedReason !== undefined) {
+      operation.markUndetermined(subOperation.undeterminedReason);
+    }
     throw error;
   } finally {
     operation.join(subOperation);

@@ -5,7 +5,7 @@
 // so the check also holds against concurrent writers. TiKV 8.5 has no conditional delete or batch, and one swap
 // per key would make a large batch time out.
 //
-// Concurrent swaps of one key would defeat each other, so a client queues them and sends only the latest put.
+// Concurrent swaps of one key would conflict, so a client queues them and sends only the latest put.
 // Its success also completes the earlier ones: they were pending during its swap, so they are linearized just
 // before it, and it replaces their values and TTLs. They have no swap in flight, so they cannot become
 // undetermined; if the latest put fails, they run themselves.
@@ -84,7 +84,7 @@ async function putQueued(view: VersionedView, entry: PointEntry, operation: Oper
         if (written && written.turn > turn && newerVersionError(written.codec, entry.value) === undefined) {
           return codec.assertNotNewer(written.replaced, entry.key);
         }
-        // Requeues behind the latest put, but only once per write, because that put may have failed.
+        // Requeues behind the latest put, at most once per completed swap: that put may have failed.
         if (turn < latest && yieldedAfter !== (written?.turn ?? 0)) {
           yieldedAfter = written?.turn ?? 0;
           continue;
@@ -106,7 +106,7 @@ async function putQueued(view: VersionedView, entry: PointEntry, operation: Oper
 
 /**
  * After a lost response, only the same swap is resent. A swap that expects another value could apply the put
- * twice, and undo a write that followed the first time.
+ * twice, overwriting a write that another client made in between.
  */
 async function swapVersioned(
   view: VersionedView,
@@ -116,7 +116,7 @@ async function swapVersioned(
   view.codec.assertNotNewer(swap.expect, swap.key);
   const response = await compareAndSwap(view, { ...swap, command: RETRIED_SWAP }, operation);
   const { isSwapped, previous } = response;
-  if (isSwapped || operation.pastUncertainty === undefined) return response;
+  if (isSwapped || operation.pastUndeterminedReason === undefined) return response;
   if (previous !== undefined && equalBytes(previous, swap.value)) return { isSwapped: true, previous };
   throw new UndeterminedError(
     "Outcome of RawCompareAndSwap is undetermined: the response was lost, and another write has changed the key",

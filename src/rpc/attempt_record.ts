@@ -3,7 +3,7 @@
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import type { ClientEvent } from "../observe/events.ts";
 import { execDetailsOf, type MeasuredResponse } from "./commands/exec_details.ts";
-import type { LatencyBreakdown } from "../async/operation/call_times.ts";
+import type { LatencyBreakdown } from "../async/operation/latency_breakdown.ts";
 
 /** The public part of an {@linkcode AttemptRecord}. */
 export type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;

@@ -41,21 +41,21 @@ import type { ReadIsolation } from "./snapshot/snapshot_options.ts";
 import type { StepStats, WriteStats } from "./transaction/details.ts";
 import type { ScanForUpdateOptions } from "./transaction/api.ts";
 import type { GcRetention } from "../admin/gc/collect.ts";
-import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
+import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/barrier_handle.ts";
 
 export type { TransactionOptions } from "./transactions.ts";
 export type { BeginOptions, CommitInfo, CommitWaitOptions, PlannedWrite } from "./transaction/options.ts";
 export type { PipelinedOptions } from "./pipelined/options.ts";
 export type { BackgroundTask } from "./context.ts";
 export type { ContextOptions } from "./context_options.ts";
-export type { CommitLag, CommitPath } from "./commit/run.ts";
+export type { CommitLag, CommitPath } from "./commit/commit_state.ts";
 export type { Locks, ResolvedLocks, ResolveLocksOptions, ScanLocksOptions } from "./locks/client_locks.ts";
 export type { Change, ChangeEvent, Changes } from "../changes/changes.ts";
 export type { ChangesOptions } from "../changes/changes_options.ts";
 export type { WatchedState, WatchOptions } from "../changes/watch.ts";
 export type { GcOptions, GcProgress, GcResult, GcRetention } from "../admin/gc/collect.ts";
 export type { KeyHistory, KeyLock, KeyVersion } from "../admin/key_history.ts";
-export type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/history.ts";
+export type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/barrier_handle.ts";
 export type {
   DeletedRange,
   DeleteRangeOptions,

@@ -147,7 +147,7 @@ async function runCallback<H, T>(
       throw error;
     }
     throw new TimeoutError(`${error.message}; ${attempt.describeUnfinished()}`, {
-      context: { ...error.context, waits: operation.backoffs.causes() },
+      context: { ...error.context, waits: operation.backoffs.waits() },
     });
   }
 }
@@ -166,7 +166,7 @@ async function waitBeforeRetry<H>(
     const { message, context } = operation.deadline.timeoutError("run the transaction again");
     throw new TimeoutError(`${message}; the last error was: ${reason.message}`, {
       cause: reason,
-      context: { ...context, waits: operation.backoffs.causes(), transactionAttempts: number },
+      context: { ...context, waits: operation.backoffs.waits(), transactionAttempts: number },
     });
   }
   onRetry(reason, number, waitMs);

@@ -195,7 +195,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "both branches return the same value for equal timestamps",
-    file: "src/txn/commit/run.ts",
+    file: "src/txn/commit/commit_state.ts",
     code: "this.raiseMinCommitTs((forUpdateTs > txn.startTs ? forUpdateTs : txn.startTs) + 1n);",
     change: "forUpdateTs > txn.startTs → forUpdateTs >= txn.startTs",
   },
@@ -265,7 +265,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "changes the batching size of a delete by one byte",
-    file: "src/txn/commit/run.ts",
+    file: "src/txn/commit/commit_state.ts",
     code: "return key.length + (value?.length ?? 0);",
     change: "0 → 1",
   },

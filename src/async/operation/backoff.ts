@@ -162,7 +162,7 @@ export class Backoffer {
   }
 
   /** Backoff totals by reason, including forks, longest first. */
-  causes(): RetryCause[] {
+  waits(): RetryCause[] {
     return [...this.#stats]
       .map(([reason, { count, waitedMs }]) => ({ reason, count, waitedMs }))
       .sort((a, b) => b.waitedMs - a.waitedMs);
@@ -170,7 +170,7 @@ export class Backoffer {
 
   /**
    * Creates the backoffer of a child operation, with initial delays and the remaining budget. The child's
-   * backoffs also appear in the parent's `causes()`.
+   * backoffs also appear in the parent's `waits()`.
    */
   fork(deadline: Deadline = this.#options.deadline): Backoffer {
     return new Backoffer({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);
@@ -198,13 +198,13 @@ export class Backoffer {
   }
 
   #exhaustedError(name: BackoffName, cause: unknown): TikvError {
-    const causes = this.causes();
+    const waits = this.waits();
     const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };
     const options: TikvErrorOptions = {
       cause: reason === name ? cause : lastCause ?? cause,
-      context: { elapsedMs: Math.round(this.#options.deadline.elapsedMs()), waits: causes },
+      context: { elapsedMs: Math.round(this.#options.deadline.elapsedMs()), waits },
     };
-    const retryCount = causes.reduce((sum, { count }) => sum + count, 0);
+    const retryCount = waits.reduce((sum, { count }) => sum + count, 0);
     const { operation = "The operation" } = this.#options;
     const retries = retryCount === 1 ? "1 retry" : `${retryCount} retries`;
     const detail = options.cause instanceof Error ? `: ${options.cause.message}` : "";

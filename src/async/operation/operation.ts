@@ -6,7 +6,7 @@ import type { ErrorContext, ErrorKind, RetryCause } from "../../errors.ts";
 import { cloneError, TikvError, TimeoutError, UndeterminedError, withContext } from "../../errors.ts";
 import type { BackoffEvent } from "./backoff.ts";
 import { Backoffer } from "./backoff.ts";
-import { type CallStep, LatencyBreakdown, type RequestTimings } from "./call_times.ts";
+import { type CallStep, LatencyBreakdown, type RequestTimings } from "./latency_breakdown.ts";
 import { markForCallerFrames } from "./caller_frames.ts";
 import type { Environment } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
@@ -60,8 +60,8 @@ export class Operation {
   readonly #parent: Operation | undefined;
   #isolatesUndetermined = false;
   #attempts = 0;
-  #uncertainty: UndeterminedReason | undefined;
-  #pastUncertainty: UndeterminedReason | undefined;
+  #undeterminedReason: UndeterminedReason | undefined;
+  #pastUndeterminedReason: UndeterminedReason | undefined;
   #backoffer: Backoffer | undefined;
   // Timings of failed requests, for the error context. Successful calls allocate none.
   #failures: LatencyBreakdown | undefined;
@@ -95,27 +95,27 @@ export class Operation {
 
   /** Whether a write was sent and its outcome is unknown. */
   get isUndetermined(): boolean {
-    return this.#uncertainty !== undefined;
+    return this.#undeterminedReason !== undefined;
   }
 
   /** Why the write is currently undetermined; undefined if it is not. */
-  get uncertainty(): UndeterminedReason | undefined {
-    return this.#uncertainty;
+  get undeterminedReason(): UndeterminedReason | undefined {
+    return this.#undeterminedReason;
   }
 
   /**
-   * The most severe `uncertainty` so far, even if it was cleared later. A successful retry does not always
+   * The most severe reason so far, even if it was cleared later. A successful retry does not always
    * determine the outcome, because the lost request may still be in flight.
    */
-  get pastUncertainty(): UndeterminedReason | undefined {
-    return this.#pastUncertainty;
+  get pastUndeterminedReason(): UndeterminedReason | undefined {
+    return this.#pastUndeterminedReason;
   }
 
   /** Records that a write may have been applied. Propagates to the parent unless the fork is isolated. */
-  markUndetermined(uncertainty: UndeterminedReason): void {
-    if (this.#uncertainty !== "in-flight") this.#uncertainty = uncertainty;
-    if (this.#pastUncertainty !== "in-flight") this.#pastUncertainty = uncertainty;
-    if (!this.#isolatesUndetermined) this.#parent?.markUndetermined(uncertainty);
+  markUndetermined(reason: UndeterminedReason): void {
+    if (this.#undeterminedReason !== "in-flight") this.#undeterminedReason = reason;
+    if (this.#pastUndeterminedReason !== "in-flight") this.#pastUndeterminedReason = reason;
+    if (!this.#isolatesUndetermined) this.#parent?.markUndetermined(reason);
   }
 
   /**
@@ -123,7 +123,7 @@ export class Operation {
    * undetermined, because another of its children may still be undetermined.
    */
   clearUndetermined(): void {
-    this.#uncertainty = undefined;
+    this.#undeterminedReason = undefined;
   }
 
   /** The operation's backoffer, created on first use. */
@@ -141,8 +141,8 @@ export class Operation {
   }
 
   /** Backoff totals by reason, longest first. */
-  get causes(): readonly RetryCause[] {
-    return this.#backoffer?.causes() ?? [];
+  get waits(): readonly RetryCause[] {
+    return this.#backoffer?.waits() ?? [];
   }
 
   /** Runs a step of the call, and records its duration and span if the call is observed. */
@@ -224,7 +224,7 @@ export class Operation {
   }
 
   #context(): ErrorContext {
-    const { causes } = this;
+    const { waits } = this;
     const times = this.times ?? this.#failures;
     const steps = times?.steps ?? {};
     const requests = times?.requests ?? [];
@@ -232,7 +232,7 @@ export class Operation {
       operation: this.name,
       attempts: this.#attempts,
       elapsedMs: Math.round(this.deadline.elapsedMs()),
-      ...(causes.length === 0 ? {} : { waits: causes }),
+      ...(waits.length === 0 ? {} : { waits }),
       ...(requests.length === 0 ? {} : { requests }),
       ...(Object.keys(steps).length === 0 ? {} : { steps }),
     };

@@ -251,7 +251,7 @@ function commitMetrics(createInstrument: InstrumentFactory): (event: EventOf<"co
     bounds: powerOfTwoBuckets(1, 6),
   });
   return (event) => {
-    const { path, error, waits: backoffs, lagMs, lagRetries = 0 } = event;
+    const { path, error, waits, lagMs, lagRetries = 0 } = event;
     const result = error === undefined ? "ok" : "err";
     keys(event.keys, "general");
     sizes(event.sizeBytes, "general");
@@ -263,9 +263,9 @@ function commitMetrics(createInstrument: InstrumentFactory): (event: EventOf<"co
     assertions(event.keys - exist - notExist, "none");
     counters[path](1, result);
     if (event.hasOnePcFallback) counters["1pc"](1, "fallback");
-    if (backoffs.length > 0) {
-      backoffDuration(backoffs.reduce((sum, { waitedMs }) => sum + waitedMs, 0) / 1_000);
-      backoffCount(backoffs.reduce((sum, { count }) => sum + count, 0));
+    if (waits.length > 0) {
+      backoffDuration(waits.reduce((sum, { waitedMs }) => sum + waitedMs, 0) / 1_000);
+      backoffCount(waits.reduce((sum, { count }) => sum + count, 0));
     }
     if (lagMs === undefined) return;
     commitWaitDuration(lagMs / 1_000, result);

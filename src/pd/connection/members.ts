@@ -343,7 +343,7 @@ function discoveryError(results: readonly SeedResult[], operation: Operation): T
   // Treat less than 1 ms remaining as a timeout: the last request's timer may fire a fraction of a
   // millisecond early.
   if (operation.deadline.remainingMs() >= 1) return new TikvError("connection", message, { cause });
-  return new TimeoutError(message, { cause, context: { waits: operation.backoffs.causes() } });
+  return new TimeoutError(message, { cause, context: { waits: operation.backoffs.waits() } });
 }
 
 /** Error kinds that a retry to the same address cannot fix. */

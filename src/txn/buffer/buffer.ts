@@ -295,6 +295,7 @@ export class WriteBuffer implements BufferView {
     for (const { key, flags, write } of flushBuffer.entries(ALL_KEYS, { lockOnly: true })) {
       if (write.kind !== "lock-only") continue;
       flushBuffer.#subtractEntry(flushBuffer.#store.find(key));
+      // `add()` inserts at the position that the last `find()` located.
       this.#store.find(key);
       this.#addEntry(this.#store.add(key), flags);
     }

@@ -50,7 +50,7 @@ import { toWriteError } from "../locks/write_error.ts";
 import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/pessimistic_rollback.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
-import type { CommitMutation, CommitPath, CommitState } from "./run.ts";
+import type { CommitMutation, CommitPath, CommitState } from "./commit_state.ts";
 
 export interface CommitOutcome {
   readonly commitTs: Timestamp;

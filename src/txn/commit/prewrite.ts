@@ -23,7 +23,7 @@ import type { LockWaitHandle } from "../locks/lock.ts";
 import { lockConflictError, lockWaitError } from "../locks/write_error.ts";
 import { lockSizer } from "./limits.ts";
 import { classifyKeyErrors } from "./prewrite_errors.ts";
-import { type BatchStatus, type CommitMutation, type CommitState, sizeOfMutation } from "./run.ts";
+import { type BatchStatus, type CommitMutation, type CommitState, sizeOfMutation } from "./commit_state.ts";
 
 /**
  * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
@@ -55,7 +55,9 @@ export async function prewriteAll(state: CommitState, operation: Operation): Pro
     if (child.isUndetermined && state.commitsInPrewrite && state.unsentKeys === 0) {
       // After StaleCommand or RegionNotFound, the 1PC proposal is either applied or dropped before any later
       // request, so CheckTxnStatus gives the final outcome. This does not hold after an RPC timeout.
-      if (state.triesOnePc && child.uncertainty === "lost-proposal" && !operation.deadline.isExpired()) {
+      if (
+        state.triesOnePc && child.undeterminedReason === "lost-proposal" && !operation.deadline.isExpired()
+      ) {
         state.onePcCommitTs = await queryOnePcCommitTs(state, operation);
         if (state.onePcCommitTs !== 0n) return;
         throw error;
@@ -105,7 +107,7 @@ async function buildBatches(
       txnSize,
       isSent: parent?.isSent ?? false,
       isRetry: parent?.isRetry ?? false,
-      uncertainty: operation.uncertainty,
+      undeterminedReason: operation.undeterminedReason,
     }));
   });
   if (batches.length > 1 && state.triesOnePc) {
@@ -149,7 +151,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
         txnSize: MAX_TXN_SIZE,
         isSent: false,
         isRetry: false,
-        uncertainty: undefined,
+        undeterminedReason: undefined,
       }));
     }
     const { txn, mutations, primary } = state.options;
@@ -173,7 +175,7 @@ async function prewriteBatch(
   operation: Operation,
 ): Promise<PrewriteBatch[] | undefined> {
   const { txn: { locks, startTs, context }, lockInserts } = state.options;
-  if (batch.uncertainty !== undefined) operation.markUndetermined(batch.uncertainty);
+  if (batch.undeterminedReason !== undefined) operation.markUndetermined(batch.undeterminedReason);
   let lockWait: LockWaitHandle | undefined;
   let holderTs: bigint | undefined;
   try {
@@ -195,16 +197,18 @@ async function prewriteBatch(
         state,
         response.errors,
       );
-      const { pastUncertainty } = operation;
-      batch.isRejected = pastUncertainty === undefined && !batch.isRetry &&
+      const { pastUndeterminedReason } = operation;
+      batch.isRejected = pastUndeterminedReason === undefined && !batch.isRetry &&
         (failure === undefined || failure.kind === "write-conflict");
       // Receiving a response cleared the undetermined flag. Set it again unless this key error proves that
       // the earlier attempt cannot commit. After an RPC failure the request may still be in flight, so only a
       // permanent error proves that. After StaleCommand or RegionNotFound, any error that shows that the
       // attempt was not applied is enough.
-      const earlierAttemptCannotCommit = pastUncertainty === "in-flight" ? isPermanent : provesNotApplied;
-      if (pastUncertainty !== undefined && !earlierAttemptCannotCommit) {
-        operation.markUndetermined(pastUncertainty);
+      const earlierAttemptCannotCommit = pastUndeterminedReason === "in-flight"
+        ? isPermanent
+        : provesNotApplied;
+      if (pastUndeterminedReason !== undefined && !earlierAttemptCannotCommit) {
+        operation.markUndetermined(pastUndeterminedReason);
       }
       if (failure !== undefined) {
         if (await replaceConstraintCheck(state, { batch, failure }, operation)) continue;
@@ -302,7 +306,9 @@ async function sendPrewrite(
       state.unsentKeys -= batch.mutations.length;
     }
     // An earlier attempt may have been applied: set is_retry_request.
-    if (operation.attempts > attempts + 1 || operation.pastUncertainty === "in-flight") batch.isRetry = true;
+    if (operation.attempts > attempts + 1 || operation.pastUndeterminedReason === "in-flight") {
+      batch.isRetry = true;
+    }
   }
 }
 
@@ -402,7 +408,7 @@ export interface PrewriteBatch extends BatchStatus {
   /** An earlier attempt may have been applied. */
   isRetry: boolean;
   /** The undetermined state of the batch that this one was regrouped from. */
-  readonly uncertainty: UndeterminedReason | undefined;
+  readonly undeterminedReason: UndeterminedReason | undefined;
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */

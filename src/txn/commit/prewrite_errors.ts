@@ -4,7 +4,7 @@ import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
 import { lockConflictError, toWriteError } from "../locks/write_error.ts";
-import type { CommitMutation, CommitState } from "./run.ts";
+import type { CommitMutation, CommitState } from "./commit_state.ts";
 import { expandSharedLock } from "../locks/lock.ts";
 
 export interface PrewriteErrors {

@@ -215,7 +215,7 @@ async function lockBatch(
       `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`,
       error,
     );
-    throw withContext(timeoutError, { waits: operation.backoffs.causes() });
+    throw withContext(timeoutError, { waits: operation.backoffs.waits() });
   } finally {
     blockers.watch.done();
   }

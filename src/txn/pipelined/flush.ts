@@ -20,7 +20,7 @@ import {
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf } from "../../rpc/commands/table.ts";
-import { assertionOf, type CommitMutation, mutationOpOf } from "../commit/run.ts";
+import { assertionOf, type CommitMutation, mutationOpOf } from "../commit/commit_state.ts";
 import { mutationBody } from "../commit/prewrite.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnContext } from "../context.ts";

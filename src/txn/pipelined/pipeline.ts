@@ -12,7 +12,7 @@ import { KeyMap } from "../../bytes/key_map.ts";
 import type { Timestamp } from "../../types.ts";
 import { startInBackground } from "../background.ts";
 import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
-import type { CommitMutation } from "../commit/run.ts";
+import type { CommitMutation } from "../commit/commit_state.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { TxnContext } from "../context.ts";
 import { FlushedRanges, flushWrites, iterateMutations } from "./flush.ts";

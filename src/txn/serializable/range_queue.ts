@@ -11,7 +11,7 @@ import { KeyMap } from "../../bytes/key_map.ts";
 import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { WriteConflictError } from "../../errors.ts";
-import type { CommitMutation } from "../commit/run.ts";
+import type { CommitMutation } from "../commit/commit_state.ts";
 import type { TxnContext } from "../context.ts";
 import { scanLocks } from "../locks/lock_scan.ts";
 import { readConflictError } from "./conflict.ts";

@@ -113,7 +113,7 @@ export interface UnitStats {
  */
 export class ReadDetails {
   #requests = new Map<string, RequestStats>();
-  #backoffs = new Map<string, RetryCause>();
+  #waits = new Map<string, RetryCause>();
   #cacheHits = 0;
   #locks = 0;
   #lockMs = 0;
@@ -133,7 +133,7 @@ export class ReadDetails {
 
   /** Backoffs by reason. */
   get waits(): ReadonlyMap<string, RetryCause> {
-    return this.#backoffs;
+    return this.#waits;
   }
 
   /** Keys served from the snapshot cache. */
@@ -184,7 +184,7 @@ export class ReadDetails {
   /** Adds the statistics of another instance. */
   merge(other: ReadDetails): void {
     for (const [name, { count, totalMs }] of other.#requests) this.#addRequest(name, count, totalMs);
-    for (const backoff of other.#backoffs.values()) this.#addBackoff(backoff);
+    for (const backoff of other.#waits.values()) this.#addBackoff(backoff);
     this.#cacheHits += other.#cacheHits;
     this.#locks += other.#locks;
     this.#lockMs += other.#lockMs;
@@ -209,7 +209,7 @@ export class ReadDetails {
     const requests = [...this.#requests].map(([name, { count, totalMs }]) =>
       `${count} ${name} in ${formatMs(totalMs)}`
     );
-    const waits = [...this.#backoffs.values()].map(({ reason, count, waitedMs }) =>
+    const waits = [...this.#waits.values()].map(({ reason, count, waitedMs }) =>
       `${count} ${reason} of ${formatMs(waitedMs)}`
     );
     const { processedVersions, totalVersions } = this.#scan;
@@ -249,7 +249,7 @@ export class ReadDetails {
   addWaits(operation: Operation): void {
     const countedBackoffs = this.#countedBackoffs.get(operation) ?? new Map<string, RetryCause>();
     this.#countedBackoffs.set(operation, countedBackoffs);
-    for (const cause of operation.backoffs.causes()) {
+    for (const cause of operation.backoffs.waits()) {
       const previous = countedBackoffs.get(cause.reason);
       countedBackoffs.set(cause.reason, cause);
       const count = cause.count - (previous?.count ?? 0);
@@ -299,8 +299,8 @@ export class ReadDetails {
   }
 
   #addBackoff({ reason, count, waitedMs }: RetryCause): void {
-    const previous = this.#backoffs.get(reason);
-    this.#backoffs.set(reason, {
+    const previous = this.#waits.get(reason);
+    this.#waits.set(reason, {
       reason,
       count: (previous?.count ?? 0) + count,
       waitedMs: (previous?.waitedMs ?? 0) + waitedMs,

@@ -7,7 +7,12 @@ import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { kindOf } from "../../errors.ts";
 import { noopObserver } from "../../observe/events.ts";
 import { commitPipelined, commitTransaction } from "../commit/committer.ts";
-import { type CommitMutation, CommitState, type CommitterOptions, type CommitWait } from "../commit/run.ts";
+import {
+  type CommitMutation,
+  CommitState,
+  type CommitterOptions,
+  type CommitWait,
+} from "../commit/commit_state.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
 import { createValidator, planCommit, type TxnCommitPlan } from "./plan.ts";
@@ -147,7 +152,7 @@ function emitCommit(
     sizeBytes,
     regions,
     asserted: [countAssertions(mutations, "exists"), countAssertions(mutations, "not-exists")],
-    waits: operation.causes,
+    waits: operation.waits,
     lagMs: lag?.waitedMs,
     lagRetries: lag?.retries,
   });

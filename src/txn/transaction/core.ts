@@ -20,7 +20,7 @@ import type { CallOptions, Timestamp } from "../../types.ts";
 import type { TxnSettings } from "./options.ts";
 import { WriteBuffer } from "../buffer/buffer.ts";
 import { startInBackground } from "../background.ts";
-import type { CommitState, CommitWait } from "../commit/run.ts";
+import type { CommitState, CommitWait } from "../commit/commit_state.ts";
 import { invokeCallback, type TxnContext } from "../context.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { FlagChange } from "../buffer/key_flags.ts";
@@ -427,7 +427,9 @@ export class TransactionCore implements TransactionData {
     this.pipeline?.stop();
     this.#calls.detach();
     // Constructing an error is expensive, so use a shared one if no call is in flight to receive it.
-    this.#abortController?.abort(this.#calls.isIdle ? END_REASON : notActiveError("go on", this.#state));
+    this.#abortController?.abort(
+      this.#calls.isIdle ? END_REASON : notActiveError("finish the call", this.#state),
+    );
     // Free the values, in case the caller keeps a reference to the finished transaction.
     this.buffer.discardValues();
     this.#guards = undefined;

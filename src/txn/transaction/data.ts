@@ -3,7 +3,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Timestamp } from "../../types.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
-import type { CommitPath } from "../commit/run.ts";
+import type { CommitPath } from "../commit/commit_state.ts";
 import type { BackgroundTask, TxnContext } from "../context.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";

@@ -18,7 +18,7 @@ import {
 import type { RangeLockRole } from "../serializable/range_queue.ts";
 import type { TransactionDetails } from "./details.ts";
 import { checkPipelined, type PipelinedOptions, type PipelinedSettings } from "../pipelined/options.ts";
-import type { CommitLag, CommitPath, CommitWait } from "../commit/run.ts";
+import type { CommitLag, CommitPath, CommitWait } from "../commit/commit_state.ts";
 import {
   type CheckedReplicaOptions,
   createReplicaPolicy,

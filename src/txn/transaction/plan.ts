@@ -25,7 +25,7 @@ import {
   mutationOpOf,
   pessimisticActionOf,
   sizeOfMutation,
-} from "../commit/run.ts";
+} from "../commit/commit_state.ts";
 import { adoptLocks } from "../contention/lock_ahead.ts";
 import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";

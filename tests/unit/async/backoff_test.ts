@@ -224,7 +224,7 @@ test("[BO-004] an abort before or during a backoff rejects with the signal's rea
   assert.equal(clock.pendingTimers, 0);
   // An aborted backoff is not counted.
   assert.equal(backoffs.totalWaitMs, 0);
-  assert.deepEqual(backoffs.causes(), []);
+  assert.deepEqual(backoffs.waits(), []);
 });
 
 test("[BO-005] a fork resets the attempt counts and inherits the remaining budget", async () => {
@@ -235,7 +235,7 @@ test("[BO-005] a fork resets the attempt counts and inherits the remaining budge
   assert.deepEqual(waits.map(({ waitMs }) => waitMs), [2, 4, 2]);
   assert.equal((await failure(clock, fork.wait("regionMiss", new Error()))).kind, "region-unavailable");
   assert.equal(backoffs.totalWaitMs, 6);
-  assert.deepEqual(backoffs.causes(), [{ reason: "regionMiss", count: 3, waitedMs: 8 }]);
+  assert.deepEqual(backoffs.waits(), [{ reason: "regionMiss", count: 3, waitedMs: 8 }]);
 });
 
 test("[BO-005] merge() sums sequential forks and takes the maximum of concurrent ones", async () => {

@@ -124,7 +124,7 @@ test("[BO-005] forks back off independently and emit retry events, and join() ad
       ["retry", "raw.put", 1, 2, 9n],
     ],
   );
-  assert.deepEqual(operation.backoffs.causes(), [{ reason: "regionMiss", count: 2, waitedMs: 4 }]);
+  assert.deepEqual(operation.backoffs.waits(), [{ reason: "regionMiss", count: 2, waitedMs: 4 }]);
   operation.join(child);
   assert.equal(operation.backoffs.totalWaitMs, 4);
 });

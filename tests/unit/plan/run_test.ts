@@ -125,5 +125,5 @@ test("[BO-006] runShards() backs off per shard and adds the longest total backof
     return undefined;
   }, { operation, concurrency: 3 }));
   assert.equal(operation.backoffs.totalWaitMs, 2 + 4 + 8);
-  assert.deepEqual(operation.backoffs.causes(), [{ reason: "regionMiss", count: 6, waitedMs: 2 + 6 + 14 }]);
+  assert.deepEqual(operation.backoffs.waits(), [{ reason: "regionMiss", count: 6, waitedMs: 2 + 6 + 14 }]);
 });

@@ -188,7 +188,7 @@ describe("RegionCache.locate()", () => {
       fixture.clock.run(fixture.regions.locate(bytes("k"), operation)),
       kind("connection"),
     );
-    assert.deepEqual(operation.backoffs.causes().map(({ reason }) => reason), ["pdRPC"]);
+    assert.deepEqual(operation.backoffs.waits().map(({ reason }) => reason), ["pdRPC"]);
   });
 
   it("[REG-009] [KS-006] fails without a retry if the region boundaries cannot be decoded", async () => {

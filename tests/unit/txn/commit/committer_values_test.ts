@@ -6,7 +6,7 @@ import { AssertionLevel } from "../../../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { commitTransaction } from "../../../../src/txn/commit/committer.ts";
-import { type CommitMutation, CommitState } from "../../../../src/txn/commit/run.ts";
+import { type CommitMutation, CommitState } from "../../../../src/txn/commit/commit_state.ts";
 import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
 import { CommitFixture } from "../../../helpers/commit_fixture.ts";
 

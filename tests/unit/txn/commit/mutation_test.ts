@@ -9,7 +9,7 @@ import {
   type BufferedKey,
   mutationOpOf,
   pessimisticActionOf,
-} from "../../../../src/txn/commit/run.ts";
+} from "../../../../src/txn/commit/commit_state.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
 
 type Row = readonly [

@@ -61,7 +61,7 @@ export interface GcBarrierHandle extends AsyncDisposable {
   release(options?: CallOptions): Promise<void>;
 }
 
-interface HistoryContext extends AdminContext {
+interface BarrierContext extends AdminContext {
   /**
    * If the barrier has other references, a release updates PD only at the next renewal. This saves requests
    * when there are many references.
@@ -71,15 +71,15 @@ interface HistoryContext extends AdminContext {
 
 /** Implements `client.acquireGcBarrier()`. */
 export async function acquireGcBarrier(
-  context: HistoryContext,
+  context: BarrierContext,
   options: GcBarrierOptions = {},
 ): Promise<GcBarrierHandle> {
-  const { ts: requestedTs, name, ttlMs, timeoutMs, signal } = HOLD_OPTIONS_SCHEMA.ofCall(options);
+  const { ts: requestedTs, name, ttlMs, timeoutMs, signal } = BARRIER_OPTIONS_SCHEMA.ofCall(options);
   const { session, clock, defaults, barriers } = context;
   const start = { name: "holdHistory", options: { timeoutMs, signal }, defaults };
   return await runOperation(session, start, async (operation) => {
     const ts = requestedTs ?? await session.oracle.timestamp(operation);
-    if (requestedTs !== undefined) await clock.assertPast(requestedTs, operation, "hold history at");
+    if (requestedTs !== undefined) await clock.assertPast(requestedTs, operation, "acquire a GC barrier at");
     const ref = await barriers.acquire({ name, ts, ttlMs }, operation);
     // Keep the client from becoming idle: it would stop refreshing the PD members, and renewals could miss a
     // leader change.
@@ -88,18 +88,18 @@ export async function acquireGcBarrier(
       idleDetector.hold();
       ref.controller.signal.addEventListener("abort", () => idleDetector.release());
     }
-    return new HistoryHandle(context, ref, { isNamed: name !== undefined });
+    return new BarrierHandle(context, ref, { isNamed: name !== undefined });
   });
 }
 
-class HistoryHandle implements GcBarrierHandle {
-  readonly #context: HistoryContext;
+class BarrierHandle implements GcBarrierHandle {
+  readonly #context: BarrierContext;
   readonly #ref: BarrierRef;
   readonly #isNamed: boolean;
   #release: Promise<void> | undefined;
   #detach: Promise<void> | undefined;
 
-  constructor(context: HistoryContext, ref: BarrierRef, { isNamed }: { readonly isNamed: boolean }) {
+  constructor(context: BarrierContext, ref: BarrierRef, { isNamed }: { readonly isNamed: boolean }) {
     this.#context = context;
     this.#ref = ref;
     this.#isNamed = isNamed;
@@ -124,7 +124,7 @@ class HistoryHandle implements GcBarrierHandle {
   async detach(options: CallOptions = {}): Promise<void> {
     checkCallOptions(options);
     if (!this.#isNamed) {
-      throw new TypeError('detach() needs a hold with a "name" for the next run to take over');
+      throw new TypeError('detach() needs a GC barrier with a "name" for the next run to take over');
     }
     await (this.#detach ??= this.#runDetach(options));
   }
@@ -170,7 +170,9 @@ class HistoryHandle implements GcBarrierHandle {
     const isCollected = this.signal.reason instanceof SnapshotTooOldError;
     if (isCollected || this.#ref.outlivesClient || session.closing.aborted) return;
     const hasOtherRefs = barriers.drop(this.#ref);
-    this.#ref.controller.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
+    this.#ref.controller.abort(
+      new TikvError("closed", `The handle of GC barrier "${this.name}" was released`),
+    );
     if (hasOtherRefs && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
     await runOperation(admittedSession(session), start, async (operation) => {
@@ -181,7 +183,7 @@ class HistoryHandle implements GcBarrierHandle {
 }
 
 const MAX_TTL_MS = 2 ** 31 - 1;
-const HOLD_OPTIONS_SCHEMA = schema.call<GcBarrierOptions>({
+const BARRIER_OPTIONS_SCHEMA = schema.call<GcBarrierOptions>({
   ts: schema.custom((_, value) => {
     const ts = checkReadTs(value);
     if (ts === MAX_TS) throw new RangeError('acquireGcBarrier() needs a fixed timestamp, not "latest"');

@@ -57,7 +57,7 @@ type RequestTotals = { -readonly [F in keyof StoreTimes]: StoreTimes[F] } & { lo
 export class LatencyBreakdown {
   readonly #parent: LatencyBreakdown | undefined;
   readonly #steps: { [S in CallStep]?: number } = {};
-  readonly #backoffs = new Map<string, BackoffTotal>();
+  readonly #waits = new Map<string, BackoffTotal>();
   readonly #requests = new Map<string, RequestTotals>();
 
   /** @param parent the timings of the enclosing call, which also receive everything added here */
@@ -99,21 +99,21 @@ export class LatencyBreakdown {
     this.#parent?.addRequest(request);
   }
 
-  addBackoffs(causes: readonly BackoffTotal[]): void {
-    for (const { reason, count, waitedMs } of causes) {
-      const previous = this.#backoffs.get(reason);
-      this.#backoffs.set(reason, {
+  addWaits(waits: readonly BackoffTotal[]): void {
+    for (const { reason, count, waitedMs } of waits) {
+      const previous = this.#waits.get(reason);
+      this.#waits.set(reason, {
         reason,
         count: (previous?.count ?? 0) + count,
         waitedMs: (previous?.waitedMs ?? 0) + waitedMs,
       });
     }
-    this.#parent?.addBackoffs(causes);
+    this.#parent?.addWaits(waits);
   }
 
   /** Backoffs, longest first. */
-  get backoffs(): BackoffTotal[] {
-    return [...this.#backoffs.values()]
+  get waits(): BackoffTotal[] {
+    return [...this.#waits.values()]
       .sort((a, b) => b.waitedMs - a.waitedMs)
       .map((backoff) => ({ ...backoff, waitedMs: roundMs(backoff.waitedMs) }));
   }

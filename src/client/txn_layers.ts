@@ -1,18 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Background } from "../async/operation/background.ts";
-import type { Deadline } from "../async/time/deadline.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import type { BurstLimiter } from "../async/time/time_slice.ts";
-import type { ScopedGcClient } from "../pd/api/gc.ts";
-import type { PdMeta } from "../pd/metadata/meta.ts";
 import type { PdService } from "../pd/service.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Settings } from "../config/settings.ts";
-import type { GcBarriers } from "./gc/barriers.ts";
-import type { SafePointQuery } from "./gc/safe_point_query.ts";
 import { KeyQueue } from "../txn/contention/key_queue.ts";
 import { RemoteContention } from "../txn/contention/remote_contention.ts";
 import { Latches } from "../txn/commit/latches.ts";
@@ -21,29 +16,11 @@ import { LockResolver } from "../txn/locks/lock_resolver.ts";
 import { SafePointCache, type SharedSafePoint } from "../txn/snapshot/safe_point.ts";
 import { SafeTsCache, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsDependencies } from "../txn/transactions.ts";
-import { createRegionSplitter } from "./region_splitter.ts";
+import type { TxnCoreLayers } from "../admin/context.ts";
+import { createRegionSplitter } from "../admin/region_splitter.ts";
 
 /** Queries the stores' safe timestamps. */
 export type SafeTsStores = Pick<SafeTsOptions, "stores" | "load">;
-
-/** The components that a client's transactions and snapshots share. */
-export interface TxnCoreLayers extends TransactionsDependencies {
-  /** PD's region metadata, with transactional key encoding. */
-  readonly meta: PdMeta;
-  readonly regions: RegionCache;
-  readonly clock: LockClock;
-  /** Creates a lock resolver for another key encoding. */
-  readonly locksOf: (routing: Routing) => LockResolver;
-  /** Waits for background tasks until the deadline; other clients resolve any remaining locks. */
-  finish(deadline: Deadline): Promise<void>;
-}
-
-/** The core components, plus those for GC. */
-export interface TxnLayers extends TxnCoreLayers {
-  readonly gc: ScopedGcClient;
-  readonly barriers: GcBarriers;
-  readonly gcSafePoint: SafePointQuery;
-}
 
 /** Creates the shared components. `routing` must use transactional key encoding. */
 export function createTxnLayers(
