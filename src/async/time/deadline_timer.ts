@@ -3,7 +3,7 @@
 import type { Clock, Timer } from "./clock.ts";
 import { onAborted } from "../sync/abort.ts";
 import type { Deadline } from "./deadline.ts";
-import { WaitQueue } from "../sync/wait_queue.ts";
+import { DeadlineHeap, type HeapEntry } from "./deadline_heap.ts";
 
 /**
  * One timer for the earliest of many deadlines. Most calls finish long before their deadline, so a timer per
@@ -55,7 +55,7 @@ export class DeadlineTimer {
   };
 }
 
-interface DeadlineWaiter {
+interface DeadlineWaiter extends HeapEntry {
   readonly deadline: Deadline;
   readonly fail: (reason: unknown) => void;
   isDone: boolean;
@@ -65,7 +65,7 @@ interface DeadlineWaiter {
 export class SharedDeadlines {
   readonly #action: string;
   readonly #deadlineTimer: DeadlineTimer;
-  readonly #waiters = new WaitQueue<DeadlineWaiter>();
+  readonly #waiters = new DeadlineHeap<DeadlineWaiter>();
 
   /** `action` describes the wait in timeout errors. */
   constructor(clock: Clock, action: string) {
@@ -80,16 +80,16 @@ export class SharedDeadlines {
       if (waiter.isDone) return;
       waiter.isDone = true;
       stopListening?.();
-      this.#waiters.recordDone();
+      this.#waiters.remove(waiter);
       if (this.#waiters.size === 0) this.#deadlineTimer.unref();
     };
     const fail = (reason: unknown): void => {
       stop();
       callback(reason);
     };
-    const waiter: DeadlineWaiter = { deadline, fail, isDone: false };
+    const waiter: DeadlineWaiter = { deadline, fail, isDone: false, heapIndex: -1 };
     const stopListening = signal && onAborted(signal, () => fail(signal.reason));
-    this.#waiters.add(waiter);
+    this.#waiters.add(waiter, deadline.at);
     this.#deadlineTimer.arm(deadline.at);
     return stop;
   }
@@ -101,11 +101,10 @@ export class SharedDeadlines {
 
   /** Fails the expired waits and returns the earliest remaining deadline. */
   #expire(now: number): number {
-    let earliestAt = Infinity;
-    for (const { deadline, fail } of this.#waiters) {
-      if (deadline.at <= now) fail(deadline.timeoutError(this.#action));
-      else earliestAt = Math.min(earliestAt, deadline.at);
+    for (;;) {
+      const waiter = this.#waiters.takeExpired(now);
+      if (waiter === undefined) return this.#waiters.earliestAt;
+      waiter.fail(waiter.deadline.timeoutError(this.#action));
     }
-    return earliestAt;
   }
 }
