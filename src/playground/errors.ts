@@ -44,3 +44,11 @@ export class RaftStoreError extends Error {
     this.error = create(ErrorSchema, error);
   }
 }
+
+/** TiKV's error for a request that has outlived its `max_execution_duration_ms`. */
+export function deadlineExceeded(): RaftStoreError {
+  return new RaftStoreError({
+    message: "Deadline is exceeded",
+    serverIsBusy: { reason: "deadline is exceeded" },
+  });
+}

@@ -55,6 +55,7 @@ export type {
   PlaygroundVersion,
   StoreState,
 } from "./state/cluster.ts";
+export type { Capacity } from "./state/work_queue.ts";
 export type { Keyspace } from "./state/keyspaces.ts";
 export type { MaxTsAction } from "./state/max_ts_limit.ts";
 export type { CrashAction, StoreCrash } from "./errors.ts";

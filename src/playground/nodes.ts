@@ -98,6 +98,7 @@ export class Nodes {
     const store = this.#cluster.requireStore(id);
     advanceStoreSafeTs(this.#cluster, id);
     store.isRunning = false;
+    this.#cluster.capacities.clearStore(id);
     store.isReportedDown = options.isReportedDown ?? false;
     if (options.electsLeaders !== false) this.#cluster.evictLeaders(id);
     await this.store(id).stop();

@@ -19,6 +19,7 @@ import type { ApiVersionName } from "./state/api_version.ts";
 import type { ClusterLimits, ClusterMode, PlaygroundVersion } from "./state/cluster.ts";
 import type { MaxTsAction } from "./state/max_ts_limit.ts";
 import type { ServiceKind } from "./state/services.ts";
+import { type Capacity, checkCapacity } from "./state/work_queue.ts";
 
 /** The PEM certificates for a playground's TCP ports. */
 export interface PlaygroundTls {
@@ -159,6 +160,26 @@ export interface PlaygroundOptions {
   readonly ports?: PlaygroundPorts | undefined;
   /** Store size limits. Omitted limits use TiKV's defaults. */
   readonly limits?: Partial<ClusterLimits> | undefined;
+  /**
+   * The capacity of each store. Like TiKV, a store serves its queue in order, skips most expired requests and
+   * responds with `ServerIsBusy` when the queue is full. See also `Playground.setStoreCapacity()`.
+   *
+   * @default unlimited: requests take no time
+   */
+  readonly storeCapacity?: Capacity | undefined;
+  /**
+   * The capacity of PD for gRPC requests. A batch of timestamps is one request.
+   *
+   * @default unlimited: requests take no time
+   */
+  readonly pdCapacity?: Capacity | undefined;
+  /**
+   * The interval in milliseconds at which the physical part of timestamps advances. Mirrors
+   * `tso-update-physical-interval`, which is 50 in PD.
+   *
+   * @default {1}
+   */
+  readonly tsoStepMs?: number | undefined;
   /** The cluster ID. Defaults to a constant, or to a random ID for a new `dataDir`. */
   readonly clusterId?: bigint | undefined;
   /**
@@ -256,6 +277,9 @@ export interface PlaygroundConfig {
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction: MaxTsAction;
   readonly feedIntervalMs: number;
+  readonly storeCapacity: Capacity | undefined;
+  readonly pdCapacity: Capacity | undefined;
+  readonly tsoStepMs: number;
   readonly version: PlaygroundVersion;
   readonly pdVersion: string;
   readonly storeVersion: string;
@@ -316,6 +340,9 @@ export function resolveConfig(options: PlaygroundOptions): PlaygroundConfig {
     network: options.network,
     ports,
     limits: { ...DEFAULT_LIMITS, ...limits },
+    storeCapacity: checkCapacity("storeCapacity", options.storeCapacity),
+    pdCapacity: checkCapacity("pdCapacity", options.pdCapacity),
+    tsoStepMs: checkInteger("tsoStepMs", options.tsoStepMs ?? 1, { min: 1, max: 10_000 }),
     clusterId: options.clusterId ?? DEFAULT_CLUSTER_ID,
     crashAction: options.crashAction === "refuse"
       ? "reject"
@@ -375,6 +402,9 @@ const OPTION_NAMES = optionNames<PlaygroundOptions>({
   network: true,
   ports: true,
   limits: true,
+  storeCapacity: true,
+  pdCapacity: true,
+  tsoStepMs: true,
   clusterId: true,
   crashAction: true,
   onCrash: true,

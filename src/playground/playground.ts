@@ -26,6 +26,7 @@ import { type CallCounts, Cluster, type MemberState, type StoreState } from "./s
 import { DEFAULT_KEYSPACE, type Keyspace } from "./state/keyspaces.ts";
 import type { PeerRole, Region } from "./state/regions.ts";
 import { advanceStoreSafeTs, setLag } from "./state/replicas.ts";
+import { type Capacity, checkCapacity } from "./state/work_queue.ts";
 import { isTiFlash } from "./store/tiflash.ts";
 
 /**
@@ -338,6 +339,17 @@ export class Playground implements AsyncDisposable {
   /** Sets a store's estimated read queue time. Reads with a lower busy threshold are rejected. */
   setBusy(id: bigint, estimatedWaitMs: number): void {
     this.#cluster.requireStore(id).estimatedWaitMs = estimatedWaitMs;
+  }
+
+  /** Changes a store's capacity for new requests; `undefined` removes the limit. */
+  setStoreCapacity(id: bigint, capacity: Capacity | undefined): void {
+    this.#cluster.requireStore(id);
+    this.#cluster.capacities.store(id).queue.setCapacity(checkCapacity("capacity", capacity));
+  }
+
+  /** Changes PD's capacity for new requests; `undefined` removes the limit. */
+  setPdCapacity(capacity: Capacity | undefined): void {
+    this.#cluster.capacities.pd.setCapacity(checkCapacity("capacity", capacity));
   }
 
   /**

@@ -77,18 +77,20 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
   const { cluster } = scope;
   table.unary(method, ({ call, request }) => {
     cluster.counts.add(method.name, scope.member.name);
+    const target = (): FaultTarget => faultTargetOf(scope, method.name, request);
+    const run = (): Message | Promise<Message> => {
+      const servingMember = validateRole(scope, call, { role: options.role, header: headerOf(request) });
+      return options.handler(request as MessageShape<I>, servingMember);
+    };
     deliver(cluster, {
-      target: () => faultTargetOf(scope, method.name, request),
+      target,
       output: method.output,
       sink: unarySink(
         call,
         (message) => toBinary(method.output, message as MessageShape<O>),
         () => scope.disconnect(),
       ),
-      execute: () => {
-        const servingMember = validateRole(scope, call, { role: options.role, header: headerOf(request) });
-        return options.handler(request as MessageShape<I>, servingMember);
-      },
+      execute: () => cluster.capacities.pd.isLimited ? occupyWorker(cluster, target).then(run) : run(),
     });
   });
 }
@@ -106,6 +108,8 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
     // After the client's half-close, end the stream only once all earlier requests have a response.
     let pendingResponses = 0;
     let isHalfClosed = false;
+    // PD serves the requests of a stream one at a time.
+    let lastTurn: Promise<void> | undefined;
     const endIfDone = (): void => {
       if (isHalfClosed && pendingResponses <= 0) stream.end();
     };
@@ -123,8 +127,9 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
       onRequest: (request) => {
         pendingResponses++;
         cluster.counts.add(method.name, scope.member.name);
+        const target = (): FaultTarget => faultTargetOf(scope, method.name, request);
         deliver(cluster, {
-          target: () => faultTargetOf(scope, method.name, request),
+          target,
           output: method.output,
           sink: {
             respond: send,
@@ -137,11 +142,23 @@ export function pdStream<I extends DescMessage, O extends DescMessage>(
               stream.end(CONNECTION_LOST);
             },
           },
-          execute: () => handler(request),
+          execute: () => {
+            if (lastTurn === undefined && !cluster.capacities.pd.isLimited) return handler(request);
+            const turn = lastTurn?.then(() => occupyWorker(cluster, target)) ?? occupyWorker(cluster, target);
+            lastTurn = turn;
+            return turn.then(() => handler(request));
+          },
         });
       },
     };
   });
+}
+
+/** Resolves when a worker of PD has spent the request's service time. */
+function occupyWorker(cluster: Cluster, target: () => FaultTarget): Promise<void> {
+  return new Promise((resolve) =>
+    cluster.capacities.pd.add({ target, start: () => true, finish: () => resolve() })
+  );
 }
 
 /** Rejects a call that this member must not serve, with PD's status code and message. */

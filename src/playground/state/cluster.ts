@@ -13,6 +13,7 @@ import type { FeedFaults } from "../feed/faults.ts";
 import { MvccEngine } from "../mvcc/engine.ts";
 import { WatchedMap } from "../watched_map.ts";
 import { type ApiVersionName, ApiVersionRules } from "./api_version.ts";
+import { Capacities } from "./capacities.ts";
 import { Flows } from "./flows.ts";
 import { GcStates } from "./gc_states.ts";
 import { type Keyspace, Keyspaces } from "./keyspaces.ts";
@@ -27,6 +28,7 @@ import { ResourceGroups } from "./resource_groups.ts";
 import { Scheduling } from "./scheduling.ts";
 import { Services } from "./services.ts";
 import { StoreHeartbeats } from "./store_heartbeats.ts";
+import type { Capacity } from "./work_queue.ts";
 
 /** The encoding of region boundaries on API V1: plain for raw data, memcomparable for transactions. */
 export type ClusterMode = "raw" | "txn";
@@ -118,6 +120,9 @@ export interface ClusterOptions {
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction: MaxTsAction;
   readonly feedIntervalMs: number;
+  readonly storeCapacity: Capacity | undefined;
+  readonly pdCapacity: Capacity | undefined;
+  readonly tsoStepMs: number;
   readonly version: PlaygroundVersion;
   readonly pdVersion: string;
   readonly storeVersion: string;
@@ -158,6 +163,7 @@ export class Cluster {
   readonly raw: RawEngine;
   readonly mvcc: MvccEngine;
   readonly faults: Faults;
+  readonly capacities: Capacities;
   readonly counts: CallCounts = new CallCounts();
   readonly heartbeats: StoreHeartbeats;
   /** The store crashes caused by requests, in order. */
@@ -215,9 +221,11 @@ export class Cluster {
     this.regions = new RegionMap(() => this.allocateId(), storeIds.slice(0, options.replicas));
     this.raw = new RawEngine(clock);
     this.faults = new Faults(random);
-    this.oracle = new TsoAllocator(clock);
+    this.capacities = new Capacities(clock, options);
+    const { tsoStepMs } = options;
+    this.oracle = new TsoAllocator(clock, tsoStepMs);
     const { clusterId, meta, oracle } = this;
-    this.services = new Services({ clock, clusterId, meta, oracle, version: options.pdVersion });
+    this.services = new Services({ clock, clusterId, meta, oracle, tsoStepMs, version: options.pdVersion });
     const limit: MaxTsLimit = {
       oracle: this.oracle,
       action: options.maxTsAction,
@@ -511,6 +519,7 @@ export class Cluster {
 
   /** Cancels all timers and lock waits. */
   stopTimers(): void {
+    this.capacities.clear();
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
     this.mvcc.lockManager.clear();

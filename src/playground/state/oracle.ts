@@ -13,19 +13,22 @@ const LOGICAL_LIMIT = 1n << 18n;
 
 export class TsoAllocator {
   readonly #clock: Clock;
+  readonly #stepMs: number;
   #offsetMs = 0n;
   #stalledUntil = -Infinity;
   #physical = 0n;
   #logical = 0n;
   #maxAllocatedTs = 0n;
 
-  constructor(clock: Clock) {
+  /** The physical time advances every `stepMs` (`UpdateTimestamp` in PD's `pkg/tso/tso.go`). */
+  constructor(clock: Clock, stepMs: number = 1) {
+    this.#stepMs = stepMs;
     this.#clock = clock;
   }
 
   /** Allocates `count` consecutive timestamps and returns the largest. */
   next(count: number): TsoTimestamp {
-    const now = BigInt(this.#clock.wallNow()) + this.#offsetMs;
+    const now = this.#steppedNow();
     if (now > this.#physical) {
       this.#physical = now;
       this.#logical = 0n;
@@ -71,7 +74,7 @@ export class TsoAllocator {
 
   /** The physical part of the next timestamp. */
   physicalMs(): bigint {
-    const now = BigInt(this.#clock.wallNow()) + this.#offsetMs;
+    const now = this.#steppedNow();
     return now > this.#physical ? now : this.#physical;
   }
 
@@ -95,6 +98,11 @@ export class TsoAllocator {
       this.#physical += BigInt(ms);
       this.#logical = 0n;
     }
+  }
+
+  #steppedNow(): bigint {
+    const wallMs = this.#clock.wallNow();
+    return BigInt(wallMs - wallMs % this.#stepMs) + this.#offsetMs;
   }
 }
 

@@ -6,7 +6,7 @@
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { RaftStoreError } from "../errors.ts";
+import { deadlineExceeded, RaftStoreError } from "../errors.ts";
 import type { Cluster, StoreState } from "./cluster.ts";
 import { notLeader } from "./region_check.ts";
 import type { Region } from "./regions.ts";
@@ -102,12 +102,7 @@ async function waitUntilReady(
   const deadline = requestedAt + (limitMs === 0 ? DEFAULT_MAX_EXECUTION_MS : limitMs);
   while (!isReady(cluster, read, requestedAt)) {
     const remainingMs = deadline - clock.now();
-    if (remainingMs <= 0) {
-      throw new RaftStoreError({
-        message: "Deadline is exceeded",
-        serverIsBusy: { reason: "deadline is exceeded" },
-      });
-    }
+    if (remainingMs <= 0) throw deadlineExceeded();
     await new Promise<void>((resolve) =>
       cluster.schedule(Math.min(remainingMs, READ_INDEX_RETRY_MS), resolve)
     );

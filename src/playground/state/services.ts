@@ -56,6 +56,7 @@ export interface ServicesOptions {
   readonly version: string;
   /** PD's TSO allocator, which the default keyspace group shares. */
   readonly oracle: TsoAllocator;
+  readonly tsoStepMs: number;
 }
 
 /** The microservice servers, their primaries, and the TSO keyspace groups. */
@@ -171,7 +172,7 @@ export class Services {
    */
   split(keyspaces: readonly number[]): number {
     const id = this.#nextGroupId++;
-    const oracle = new TsoAllocator(this.#options.clock);
+    const oracle = new TsoAllocator(this.#options.clock, this.#options.tsoStepMs);
     const tsoServers = this.servers.filter(({ kind }) => kind === "tso").map(({ name }) => name);
     for (const keyspace of keyspaces) {
       const source = this.#groups.get(this.groupOf(keyspace).id);

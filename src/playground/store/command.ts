@@ -87,8 +87,9 @@ export function checkBusy(
   { usesReadPool }: StoreCommand,
   request: Message,
 ): void {
-  const estimatedWaitMs = cluster.stores.get(storeId)?.estimatedWaitMs ?? 0;
-  if (estimatedWaitMs === 0 || !usesReadPool) return;
+  if (!usesReadPool) return;
+  const estimatedWaitMs = (cluster.stores.get(storeId)?.estimatedWaitMs ?? 0) +
+    Math.floor(cluster.capacities.store(storeId).queue.estimatedWaitMs);
   const thresholdMs = contextOf(request)?.busyThresholdMs ?? 0;
   if (thresholdMs === 0 || estimatedWaitMs <= thresholdMs) return;
   const reason = "estimated wait time exceeds threshold";

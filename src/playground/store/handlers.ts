@@ -23,6 +23,7 @@ import {
   type StoreCommand,
   type StoreScope,
 } from "./command.ts";
+import { runQueued } from "./command_queue.ts";
 import { COPROCESSOR } from "./coprocessor.ts";
 import { RAW_READ_COMMANDS } from "./raw_read.ts";
 import { RAW_WRITE_COMMANDS } from "./raw_write.ts";
@@ -117,7 +118,12 @@ function createBatchHost(scope: StoreScope, processes: StoreProcesses): BatchHos
       }
       try {
         checkBusy(scope, command, request);
-        const response = command.run(scope, dropUnsupportedFields(scope, request));
+        const response = runQueued(scope, {
+          command,
+          request,
+          target: () => faultTargetOf(storeId, command, request),
+          run: () => command.run(scope, dropUnsupportedFields(scope, request)),
+        });
         const recordFlow = (response: Message): Message => {
           const regionId = contextOf(request)?.regionId ?? 0n;
           cluster.heartbeats.record(
@@ -145,6 +151,7 @@ function crash(
   cluster.crashes.push(storeCrash);
   cluster.onCrash?.(storeCrash);
   if (cluster.crashAction === "reject") return undefined;
+  cluster.capacities.clearStore(storeId);
   if (cluster.crashAction === "stop") processes.stop(storeId);
   else processes.disconnect(storeId);
   return new GrpcStatusError(CONNECTION_LOST.code, CONNECTION_LOST.message);
