@@ -1,39 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Every command of the CLI. After a change, `deno task reference` updates the reference page.
+// Declares every command of the CLI; `handlers.ts` has their implementations. After a change,
+// `deno task reference` updates the reference page.
 
 import type { CliCommands, GLOBAL_OPTIONS } from "./args/command.ts";
-import { completionScript } from "./args/completion.ts";
-import { helpText } from "./args/help.ts";
-import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
-import { backupStatus, listBackup, verifyBackup } from "./backup/inspect.ts";
-import { restore } from "./backup/restore.ts";
-import {
-  type CommandHandler,
-  connectFromArgs,
-  EXIT_FAILED,
-  withClient,
-  withDataModeCheck,
-  withPd,
-  withPreparation,
-} from "./client/connect.ts";
-import { changes } from "./commands/changes.ts";
-import { regions, stores, tso } from "./commands/cluster.ts";
-import { copy } from "./commands/copy.ts";
-import { cas, count, get, put, remove, scan, ttl } from "./commands/data.ts";
-import { doctor } from "./commands/doctor/doctor.ts";
-import { dump } from "./commands/dump.ts";
-import { exportCommand } from "./commands/export.ts";
-import { gc } from "./commands/gc.ts";
-import { importCommand } from "./commands/import.ts";
-import { importKv } from "./commands/import_kv.ts";
-import { load } from "./commands/load/load.ts";
-import { locks } from "./commands/locks.ts";
-import { mvcc } from "./commands/mvcc.ts";
-import { relay } from "./commands/relay.ts";
-import { serveKvCommand } from "./commands/serve_kv.ts";
-import { scatter, split } from "./commands/split.ts";
-import { top } from "./commands/top.ts";
-import { trace } from "./commands/trace/trace.ts";
 
 const RANGE_OPTIONS = {
   "prefix KEY": "Keys with this prefix",
@@ -56,16 +25,6 @@ const SCAN_OPTIONS = {
 const ALLOW_MIXED_OPTION = { "allow-mixed": "Skip the check for data of the other mode (API V1)" } as const;
 const KV_PREFIX_OPTION = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
 
-const runLoad: CommandHandler = (args, print) => load(args, () => connectFromArgs(args), print);
-const runTrace: CommandHandler = (args, print) =>
-  trace(args, (tracer) => connectFromArgs(args, { tracer }), print);
-const runDoctor: CommandHandler = async (args, print) => await doctor(args, print) ? 0 : EXIT_FAILED;
-const runPlayground: CommandHandler = async (args) =>
-  await (await import("./commands/playground.ts")).playground(args);
-const runHelp: CommandHandler = ({ operands }, print) => print(helpText(COMMANDS, operands)).then(() => 0);
-const runCompletion: CommandHandler = ({ operands }, print) =>
-  print(completionScript(COMMANDS, operands[0])).then(() => 0);
-
 const COMMAND_DEFINITIONS = {
   "get": {
     summary: "Print the values of keys",
@@ -73,7 +32,6 @@ const COMMAND_DEFINITIONS = {
     operands: "KEY…",
     options: READ_OPTIONS,
     examples: ["get user/1", "get --txn user/1 user/2 --json"],
-    run: withClient(get),
   },
   "put": {
     summary: "Write a value",
@@ -82,7 +40,6 @@ const COMMAND_DEFINITIONS = {
     options: { ...TTL_OPTION, ...TXN_OPTION, ...CF_OPTION, ...ALLOW_MIXED_OPTION },
     examples: ["put user/1 Ada", "put session/1 ada --ttl 600", "put flags -- --verbose"],
     isWrite: true,
-    run: withClient(put),
   },
   "delete": {
     summary: "Delete keys or a range",
@@ -97,27 +54,23 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["delete user/1", "delete --prefix session/ --yes"],
     isWrite: true,
-    run: withClient(remove),
   },
   "scan": {
     summary: "List the entries of a range",
     options: { ...SCAN_OPTIONS, "keys-only": "Omit values", ...READ_OPTIONS },
     examples: ["scan --prefix user/", "scan --txn --start a --end m --limit 10"],
-    run: withClient(scan),
   },
   "count": {
     summary: "Count the keys of a range",
     details: "The stores count without sending the entries. The default timeout is 10 minutes.",
     options: { ...RANGE_OPTIONS, ...READ_OPTIONS },
     examples: ["count --prefix user/", "count --txn --start a --end m"],
-    run: withClient(count),
   },
   "ttl": {
     summary: "Print the remaining TTL of a raw key",
     operands: "KEY",
     options: CF_OPTION,
     examples: ["ttl session/1 --api-version v2"],
-    run: withClient(ttl),
   },
   "cas": {
     summary: "Compare and swap a raw value",
@@ -132,7 +85,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["cas leader node-1 --absent", "cas leader node-2 --expect node-1"],
     isWrite: true,
-    run: withClient(cas),
   },
   "dump": {
     summary: "Print a range as JSON Lines",
@@ -144,7 +96,6 @@ const COMMAND_DEFINITIONS = {
       ...READ_OPTIONS,
     },
     examples: ["dump --prefix user/ > users.jsonl"],
-    run: withClient(dump),
   },
   "load": {
     summary: "Write the rows of a dump, JSON or CSV file",
@@ -172,7 +123,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["load users.jsonl", "load people.csv --key-template 'person/{id}' --dry-run"],
     isWrite: true,
-    run: runLoad,
   },
   "txn export": {
     summary: "Export a snapshot of a range to a file",
@@ -187,7 +137,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["txn export orders.tikv --prefix order/", "txn export orders.tikv --resume"],
     isWrite: true,
-    run: withPreparation(exportCommand, "txn"),
   },
   "txn import": {
     summary: "Restore an export and verify it",
@@ -199,7 +148,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["txn import orders.tikv"],
     isWrite: true,
-    run: withDataModeCheck(importCommand, "txn-write"),
   },
   "backup": {
     summary: "Back up a transactional range continuously to a directory",
@@ -218,7 +166,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["backup orders.backup --prefix order/ --retain 7d", "backup orders.backup --once"],
     isWrite: true,
-    run: withDataModeCheck(backup, "subscribe"),
   },
   "backup list": {
     summary: "Show the restorable windows and the gaps of a backup",
@@ -226,7 +173,6 @@ const COMMAND_DEFINITIONS = {
     options: { "json": "Print JSON, with every file" },
     examples: ["backup list orders.backup"],
     isOffline: true,
-    run: listBackup,
   },
   "backup status": {
     summary: "Show the lag of a backup in seconds",
@@ -235,7 +181,6 @@ const COMMAND_DEFINITIONS = {
     options: { "max-lag DURATION": "The largest acceptable lag (default: any)", "json": "Print JSON" },
     examples: ["backup status orders.backup --max-lag 5m"],
     isOffline: true,
-    run: backupStatus,
   },
   "backup prune": {
     summary: "Apply retention to a stopped backup offline, also on a full disk",
@@ -247,7 +192,6 @@ const COMMAND_DEFINITIONS = {
     examples: ["backup prune orders.backup --retain 7d"],
     isOffline: true,
     isWrite: true,
-    run: pruneBackup,
   },
   "backup rebuild": {
     summary: "Rewrite the manifest of a stopped backup from its files",
@@ -256,7 +200,6 @@ const COMMAND_DEFINITIONS = {
     examples: ["backup rebuild orders.backup"],
     isOffline: true,
     isWrite: true,
-    run: rebuildBackup,
   },
   "backup verify": {
     summary: "Check the files of a backup offline",
@@ -265,7 +208,6 @@ const COMMAND_DEFINITIONS = {
     options: { "json": "Print JSON" },
     examples: ["backup verify orders.backup"],
     isOffline: true,
-    run: verifyBackup,
   },
   "restore": {
     summary: "Restore a backup to a point in time and verify it",
@@ -287,7 +229,6 @@ const COMMAND_DEFINITIONS = {
       "restore orders.backup --until 10m --to-prefix drill/",
     ],
     isWrite: true,
-    run: withDataModeCheck(restore, "txn-write"),
   },
   "changes": {
     summary: "Stream committed transactions as JSON Lines",
@@ -298,7 +239,6 @@ const COMMAND_DEFINITIONS = {
       ...ALLOW_MIXED_OPTION,
     },
     examples: ["changes --prefix order/ --since 1h"],
-    run: withDataModeCheck(changes, "subscribe"),
   },
   "copy": {
     summary: "Replicate a transactional range to another cluster or keyspace",
@@ -315,20 +255,17 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["copy --prefix order/ --to 127.0.0.1:2380 --state order.copy"],
     isWrite: true,
-    run: withPreparation(copy, "txn"),
   },
   "locks list": {
     summary: "List transaction locks; short form: locks",
     options: { ...RANGE_OPTIONS, "limit N": "Maximum number of locks (default: 100)" },
     examples: ["locks --prefix seat/"],
-    run: withPreparation(locks, "txn"),
   },
   "locks explain": {
     summary: "Show which transaction holds a lock, and its status",
     operands: "KEY…",
     options: {},
     examples: ["locks explain seat/12"],
-    run: withPreparation(locks, "txn"),
   },
   "locks resolve": {
     summary: "Resolve the locks of finished and expired transactions",
@@ -337,14 +274,12 @@ const COMMAND_DEFINITIONS = {
     examples: ["locks resolve --prefix seat/"],
     isWrite: true,
     toleratedOptions: ["limit", "ts"],
-    run: withPreparation(locks, "txn"),
   },
   "mvcc": {
     summary: "Show the MVCC versions and the lock of keys",
     operands: "KEY…",
     options: {},
     examples: ["mvcc seat/12"],
-    run: withClient(mvcc, "txn"),
   },
   "gc": {
     summary: "Show GC safe points and barriers, or run GC",
@@ -357,7 +292,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["gc", "gc --keep 24h", "gc --keep 24h --every 10m"],
     isWrite: true,
-    run: withPreparation(gc, "txn"),
   },
   "regions": {
     summary: "List regions",
@@ -368,7 +302,6 @@ const COMMAND_DEFINITIONS = {
       ...TXN_OPTION,
     },
     examples: ["regions --txn --prefix order/", "regions --top"],
-    run: withPd(regions),
   },
   "split": {
     summary: "Split regions at keys, or divide a range",
@@ -385,7 +318,6 @@ const COMMAND_DEFINITIONS = {
     examples: ["split --txn job/3 job/6", "split --txn --prefix job/ --regions 8"],
     isWrite: true,
     toleratedOptions: ["ts"],
-    run: withPreparation(split),
   },
   "scatter": {
     summary: "Distribute the regions of a range across stores",
@@ -393,7 +325,6 @@ const COMMAND_DEFINITIONS = {
     examples: ["scatter --txn --prefix job/"],
     isWrite: true,
     toleratedOptions: ["ts"],
-    run: withPreparation(scatter),
   },
   "serve-kv": {
     summary: "Serve a KV database to Deno.openKv()",
@@ -408,7 +339,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["serve-kv --port 4512", "serve-kv --gc-keep 1h"],
     isWrite: true,
-    run: withDataModeCheck(serveKvCommand, "subscribe"),
   },
   "relay": {
     summary: "Relay WebSocket connections from edge runtimes to the cluster",
@@ -422,7 +352,6 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["relay --port 4513"],
     isWrite: true,
-    run: relay,
   },
   "import-kv": {
     summary: "Import a Deno KV database from a file or server",
@@ -435,36 +364,31 @@ const COMMAND_DEFINITIONS = {
     },
     examples: ["import-kv kv.sqlite3"],
     isWrite: true,
-    run: withDataModeCheck(importKv, "txn-write"),
   },
-  "stores": { summary: "List stores", options: {}, examples: ["stores"], run: withPd(stores) },
+  "stores": { summary: "List stores", options: {}, examples: ["stores"] },
   "top": {
     summary: "Show live store activity",
     details: "Prints once with --json or if the output is not a terminal.",
     options: {},
     examples: ["top"],
-    run: withPd(top),
   },
-  "tso": { summary: "Print a timestamp from the TSO", options: {}, examples: ["tso"], run: withPd(tso) },
+  "tso": { summary: "Print a timestamp from the TSO", options: {}, examples: ["tso"] },
   "trace get": {
     summary: "Break down the latency of a point read",
     operands: "KEY…",
     options: READ_OPTIONS,
     examples: ["trace get user/1"],
-    run: runTrace,
   },
   "trace scan": {
     summary: "Break down the latency of a scan",
     options: { ...SCAN_OPTIONS, ...READ_OPTIONS },
     examples: ["trace scan --txn --prefix user/ --limit 10"],
-    run: runTrace,
   },
   "doctor": {
     summary: "Diagnose connectivity and configuration",
     details: "Exits with 3 if a check fails.",
     options: TXN_OPTION,
     examples: ["doctor --pd 127.0.0.1:2379"],
-    run: runDoctor,
   },
   "playground": {
     summary: "Start a TiKV emulator for development",
@@ -496,7 +420,6 @@ const COMMAND_DEFINITIONS = {
       "playground --api-version v2 --keyspace shop",
     ],
     isOffline: true,
-    run: runPlayground,
   },
   "completion": {
     summary: "Print a shell completion script",
@@ -505,7 +428,6 @@ const COMMAND_DEFINITIONS = {
     options: {},
     examples: ["completion bash > tikv.bash"],
     isOffline: true,
-    run: runCompletion,
   },
   "help": {
     summary: "Show help for a command",
@@ -513,12 +435,13 @@ const COMMAND_DEFINITIONS = {
     options: {},
     examples: ["help txn export"],
     isOffline: true,
-    run: runHelp,
   },
 } as const satisfies CliCommands;
 
 /** All commands, in the order that `--help` lists them. */
 export const COMMANDS: CliCommands = COMMAND_DEFINITIONS;
+
+export type CommandName = keyof typeof COMMAND_DEFINITIONS;
 
 type OptionNameOf<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;
 type OptionNamesOf<Options> = Options extends unknown ? OptionNameOf<keyof Options> : never;

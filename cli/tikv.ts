@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // The executable entry point of the CLI, for Deno, Bun and Node. See `program.ts`.
 
-import { TikvError } from "../mod.ts";
+import { TikvError } from "../src/errors.ts";
 import { VERSION } from "../src/version.ts";
 import { UsageError } from "./args/arguments.ts";
+import { completionScript } from "./args/completion.ts";
+import { EXIT_FAILED, helpText } from "./args/help.ts";
 import { parseCommandLine } from "./args/parse.ts";
-import { EXIT_FAILED } from "./client/connect.ts";
+import { COMMANDS } from "./commands.ts";
 import { escapeUnprintable } from "./formats/encoding.ts";
 import { InputError } from "./formats/input.ts";
 import { InterruptedError } from "./terminal/interrupt.ts";
-import { OutputClosedError, plural, type Print, printToConsole } from "./terminal/output.ts";
+import { OutputClosedError, plural, type Print, printToConsole, terminalWidth } from "./terminal/output.ts";
 
 const EXIT_UNDETERMINED = 4;
 /** The exit code for SIGPIPE (128 + 13). */
@@ -27,7 +29,11 @@ export async function main(args: readonly string[], print: Print = printToConsol
     if (commandLine.values.version === true) return await print(`tikv ${VERSION}`).then(() => 0);
     command = `${commandLine.command} `;
     for (const name of commandLine.ignored) console.error(`(${commandLine.command} ignores --${name})`);
-    return await commandLine.run(commandLine, print);
+    const { command: name, operands } = commandLine;
+    if (name === "help") return await print(helpText(COMMANDS, operands, terminalWidth())).then(() => 0);
+    if (name === "completion") return await print(completionScript(COMMANDS, operands[0])).then(() => 0);
+    const { HANDLERS } = await import("./handlers.ts");
+    return await HANDLERS[name](commandLine, print);
   } catch (error) {
     if (error instanceof OutputClosedError) return EXIT_SIGPIPE;
     // Escape control characters: messages quote file contents, keys and server responses.

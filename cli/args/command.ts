@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Command declarations. Parsing, help, shell completion and the reference page are generated from them.
 
-import type { CommandHandler } from "../client/connect.ts";
 import type { OptionType } from "./arguments.ts";
 
 /**
@@ -28,7 +27,6 @@ export interface CliCommand {
   readonly toleratedOptions?: readonly string[];
   /** The command does not connect to a cluster, so the global options do not apply. */
   readonly isOffline?: true;
-  readonly run: CommandHandler;
 }
 
 /** Commands by name; the name of a subcommand has two words. */

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Matches arguments against the declared commands.
 
-import type { CommandHandler } from "../client/connect.ts";
-import { COMMANDS } from "../commands.ts";
+import { type CommandName, COMMANDS } from "../commands.ts";
 import { ENCODINGS, quoteForMessage, type TextEncoding } from "../formats/encoding.ts";
 import { type Arguments, didYouMean, parseArguments, UsageError } from "./arguments.ts";
 import { type CliCommand, GLOBAL_OPTIONS, parseOptionSpecs } from "./command.ts";
 import { type CommandLine, getNumberOption } from "./options.ts";
 
 /** Parses and validates the arguments, or throws a {@linkcode UsageError}. */
-export function parseCommandLine(args: readonly string[]): CommandLine & { readonly run: CommandHandler } {
+export function parseCommandLine(args: readonly string[]): CommandLine & { readonly command: CommandName } {
   // Task runners insert a leading `--`.
   const isPlayground = args[args[0] === "--" ? 1 : 0] === "playground";
   const { positionals, options } = tokenize(args, isPlayground);
@@ -19,14 +18,13 @@ export function parseCommandLine(args: readonly string[]): CommandLine & { reado
     throw new UsageError("playground must be the first argument: tikv playground --stores 3");
   }
   const commandLine = {
-    command: name,
+    command: name as CommandName,
     operands: isHelp ? positionals : positionals.slice(name.split(" ").length),
     values: options as CommandLine["values"],
     keyEncoding: parseEncoding("keys", options["keys"]) ?? "typed",
     valueEncoding: parseEncoding("values", options["values"]) ?? "text",
     isJson: options["json"] === true,
     ignored: name === "help" ? [] : findIgnoredOptions(name, command, Object.keys(options)),
-    run: command.run,
   };
   // Validate numbers before connecting.
   for (const optionName of ["timeout-ms", "ttl", "limit", "skip-rows", "wait-ms"] as const) {

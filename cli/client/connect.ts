@@ -19,8 +19,6 @@ export type ClientCommand = (client: Client, print: Print) => Promise<number>;
 /** Runs a command and returns its exit code. */
 export type CommandHandler = (args: CommandLine, print: Print) => Promise<number>;
 
-export const EXIT_FAILED = 3;
-
 /** Connects with the command line's options. `dataMode` overrides `--txn`. */
 export async function connectFromArgs(
   args: CommandLine,

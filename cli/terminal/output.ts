@@ -68,3 +68,10 @@ export function formatJson(value: unknown): string {
     // JSON allows these control characters unescaped, and terminals interpret them.
     .replace(/[\u007f-\u009f]/g, (character) => `\\u00${character.charCodeAt(0).toString(16)}`);
 }
+
+/** The number of columns of the terminal, or 80 if standard output is not one. */
+export function terminalWidth(): number {
+  const { isTTY, columns } = process.stdout;
+  // A pseudo-terminal without a size reports 0 columns.
+  return isTTY && columns > 0 ? columns : 80;
+}

@@ -6,6 +6,7 @@ import { execFileSync } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { COMMANDS } from "../../cli/commands.ts";
+import { helpText } from "../../cli/args/help.ts";
 import { parseCommandLine } from "../../cli/args/parse.ts";
 import { VERSION } from "../../src/version.ts";
 import { CLI_REFERENCE, cliReference } from "../../tools/reference/commands_page.ts";
@@ -24,6 +25,33 @@ test("every command has a help text that lists its options and valid examples", 
   }
   assert.match(await tikvOk("copy", "-h"), /--replace +DELETE every key of the range in the target/);
   assert.equal(await tikvOk("--version"), `tikv ${VERSION}`);
+});
+
+test("help wraps between words at any terminal width, and loses none", () => {
+  const wordsOf = (text: string): string[] => text.split(/\s+/);
+  for (const name of ["", ...Object.keys(COMMANDS)]) {
+    const unwrapped = helpText(COMMANDS, name.split(" "), 1_000);
+    for (const width of [45, 60, 80, 120]) {
+      const help = helpText(COMMANDS, name.split(" "), width);
+      assert.deepEqual(
+        help.split("\n").filter((line) => line.length > width && !line.startsWith("  tikv ")),
+        [],
+      );
+      assert.deepEqual(wordsOf(help), wordsOf(unwrapped));
+    }
+  }
+});
+
+test("help, completion and usage errors load no client", async () => {
+  const urls = new Set([new URL("../../cli/program.ts", import.meta.url).href]);
+  for (const url of urls) {
+    const source = await readFile(new URL(url), "utf8");
+    for (const [, path = ""] of source.matchAll(/^(?:import|export) (?!type )[^;]*? from "(\.[^"]+)";/gm)) {
+      urls.add(new URL(path, url).href);
+    }
+  }
+  assert.ok(urls.has(new URL("../../cli/args/help.ts", import.meta.url).href));
+  assert.deepEqual([...urls].filter((url) => /\/gen\/\w+\.ts$|\/src\/(?:txn|raw|pd|region)\//.test(url)), []);
 });
 
 test("options may precede the command, and every command accepts the shared options", () => {
