@@ -124,6 +124,7 @@ export type {
   Raw,
   RawChecksum,
   RawRange,
+  RawRangeChecksum,
   RawView,
   ScanOptions,
   ScanPage,

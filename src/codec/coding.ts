@@ -204,12 +204,14 @@ export class EntryCodec<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
    */
   decodeError(error: unknown, { key, value }: Entry): DecodeError {
     const isCodecError = TikvError.is(error) && error.kind === "codec";
+    // A codec's own subclass must stay reachable, so only the package's wrappers are dropped.
+    const isWrapper = isCodecError && (error.constructor === TikvError || error instanceof DecodeError);
     return new DecodeError(
       isCodecError ? error.message : `Cannot decode ${value.length} bytes: the codec threw`,
       {
         key: concatBytes(this.#outerPrefix, key),
         value,
-        cause: isCodecError ? error.cause ?? error : error,
+        cause: isWrapper ? error.cause ?? error : error,
       },
     );
   }

@@ -20,7 +20,7 @@ import type { CallOptions, Entry } from "../types.ts";
 import type { Changed, CountOf } from "../codec/counter.ts";
 import type { LoadOptions, LoadProgress } from "./load.ts";
 import type { BatchScanOptions, PutOptions } from "./options.ts";
-import type { RawChecksum } from "./range.ts";
+import type { RawRangeChecksum } from "./range.ts";
 import type { ViewOptions } from "./scope.ts";
 
 /** One write of a batch: a pair, or an object with an optional TTL. */
@@ -184,7 +184,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * Computes a server-side checksum of a range in the default column family. In API version 2 it includes the
    * keyspace prefix, so the same entries have a different checksum in version 1 or in another keyspace.
    */
-  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum>;
+  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawRangeChecksum>;
 
   /**
    * Returns a key's remaining TTL in seconds: `Infinity` if it never expires, `undefined` if it does not

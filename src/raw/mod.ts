@@ -89,8 +89,10 @@ export type {
   PutOptions,
 } from "./options.ts";
 export type {
-  /** A checksum of the entries in a range. */
+  /** @deprecated Use `RawRangeChecksum`. */
   RawChecksum,
+  /** A checksum of the entries in a range. */
+  RawRangeChecksum,
 } from "./range.ts";
 export type {
   /** Defaults for every call of a view. */

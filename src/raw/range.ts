@@ -33,7 +33,7 @@ export async function deleteRange(scope: RawScope, range: KeyRange, operation: O
 }
 
 /** A checksum of the entries in a range. */
-export interface RawChecksum {
+export interface RawRangeChecksum {
   /** The XOR of the CRC-64 of every key-value pair; independent of region boundaries. */
   readonly checksum: bigint;
   /** The number of keys in the range. */
@@ -49,11 +49,23 @@ export interface RawChecksum {
   readonly totalBytes: bigint;
 }
 
+/**
+ * A checksum that a program may also create, with or without `keys` and `bytes`. They are untyped, because
+ * only then can they be both omitted and read as numbers.
+ * @deprecated Use {@linkcode RawRangeChecksum}.
+ */
+export type RawChecksum = Omit<RawRangeChecksum, "keys" | "bytes"> & {
+  // deno-lint-ignore no-explicit-any
+  readonly keys?: any;
+  // deno-lint-ignore no-explicit-any
+  readonly bytes?: any;
+};
+
 export async function computeChecksum(
   scope: RawScope,
   range: KeyRange,
   operation: Operation,
-): Promise<RawChecksum> {
+): Promise<RawRangeChecksum> {
   let checksum = 0n, totalKeys = 0n, totalBytes = 0n;
   const { routing } = scope.session;
   await sendRange(routing, {

@@ -29,7 +29,7 @@ import {
   type PutOptions,
 } from "./options.ts";
 import { deleteKey, getTtl, putValue } from "./point.ts";
-import { computeChecksum, deleteRange, type RawChecksum } from "./range.ts";
+import { computeChecksum, deleteRange, type RawRangeChecksum } from "./range.ts";
 import { ViewEncoder } from "./encode.ts";
 import { type RawScope, runCall } from "./scope.ts";
 import { RawSource, scanRanges } from "./source.ts";
@@ -153,7 +153,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return results.map((entries) => entries.map(({ key }) => this.#codec.decodeKey(key)));
   }
 
-  async checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum> {
+  async checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawRangeChecksum> {
     checkCallOptions(options);
     if ((this.#scope.columnFamily ?? "") !== "") {
       throw new TikvError(

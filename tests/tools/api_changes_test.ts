@@ -174,3 +174,23 @@ test("a new required member is reported if two overloads accept its interface", 
     "Source.count is new, and required",
   ]);
 });
+
+test("a weakened result is reported even if the package only accepts its interface", async () => {
+  const report = (result: string): string => `
+    export interface Minimal { get(key: string): void }
+    export interface Full extends Minimal { count(): number }
+    export interface Runner { snapshot(): Promise<${result}> }
+    export declare function reindex(runner: Runner): void;
+  `;
+  assert.deepEqual(await changes(report("Full"), report("Minimal")), ["Runner.snapshot().count is gone"]);
+});
+
+test("an interface that became an alias is compared with the aliased type", async () => {
+  assert.deepEqual(
+    await changes(
+      "export interface Old { readonly a: string; readonly b: string }",
+      "export interface New { readonly a: string }\nexport type Old = New;",
+    ),
+    ["Old.b is gone"],
+  );
+});

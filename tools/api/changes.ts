@@ -123,11 +123,14 @@ class Comparison {
     // Second pass: by now, function signatures have determined the variance of most types.
     for (const [name, old] of before) {
       const found = now.get(name);
-      if (found === undefined || !(old.flags & found.flags & ts.SymbolFlags.Type)) continue;
+      if (found === undefined || ![old, found].every(({ flags }) => flags & ts.SymbolFlags.Type)) continue;
       const [type, other] = [old, found].map((symbol) => this.#checker.getDeclaredTypeOfSymbol(symbol));
       if (type === undefined || other === undefined) continue;
       if (IMPLEMENTABLE.has(name)) this.#reportNewRequired(type, other, name);
-      if (!this.#covered.has(old.name)) this.#compare(type, other, "output", name);
+      // A program can call the methods of an exported type, even if the package only takes it as an input.
+      const hasMethods = isObject(type) &&
+        type.getProperties().some(({ flags }) => flags & ts.SymbolFlags.Method);
+      if (!this.#covered.has(old.name) || hasMethods) this.#compare(type, other, "output", name);
     }
   }
 

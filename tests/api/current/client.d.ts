@@ -1101,14 +1101,18 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
     options?: CallOptions,
   ): Promise<CoprocessorResponse[]>;
 }
-export interface RawChecksum {
+export type RawChecksum = Omit<RawRangeChecksum, "keys" | "bytes"> & {
+  readonly keys?: any;
+  readonly bytes?: any;
+};
+export type RawRange<K> = ViewRange<K>;
+export interface RawRangeChecksum {
   readonly checksum: bigint;
   readonly keys: number;
   readonly bytes: number;
   readonly totalKeys: bigint;
   readonly totalBytes: bigint;
 }
-export type RawRange<K> = ViewRange<K>;
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
@@ -1131,7 +1135,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]>;
   batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
-  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum>;
+  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawRangeChecksum>;
   ttl(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 export declare class ReadDetails {

@@ -111,6 +111,14 @@ export interface MigrateResult<K = unknown> extends ReindexProgress {
 export type NoIndexes = Readonly<Record<never, never>>;
 export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
 export interface ReaderViews extends ViewsOf<ReaderLike> {
+  sub<R extends Reader = Reader>(
+    prefix: KeyInput,
+    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
+  ): R;
+  sub<_R extends Reader = Reader>(
+    prefix: KeyInput,
+    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
+  ): ReaderLike<KeyCodec<unknown>, Codec<unknown>>;
   readonly checksum?: undefined;
 }
 export interface ReindexOptions extends CallOptions {
@@ -139,7 +147,8 @@ export interface TransactionRunner {
       readonly mode?: "optimistic" | "pessimistic";
     },
   ): Promise<T>;
-  snapshot(options?: CallOptions): Promise<ReaderLike>;
+  snapshot<R extends Reader = Reader>(options?: CallOptions): Promise<R>;
+  snapshot<_R extends Reader = Reader>(options?: CallOptions): Promise<ReaderLike>;
 }
 export declare class UniqueIndexError extends KeyExistsError {
   readonly index: string;

@@ -1,33 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
 // Written by `deno task api`. Do not edit.
 
+import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
+import type { StandardSchema } from "./codec.d.ts";
+import type { Http2TransportOptions } from "./connect-node.d.ts";
 import type {
   Deadline,
   Endpoint,
-  HttpReply,
   HttpRequest,
+  HttpResponse,
   StreamHandlers,
-  UnaryReply,
+  UnaryResponse,
   WireOptions,
   WireStream,
 } from "./edge.d.ts";
 import type {
   BufferCheckpoint,
   ClusterTime,
-  CommandFacts,
-  DataErrors,
+  CommandInfo,
   Descriptors,
-  DetailedReply,
-  GcSteps,
-  MeasuredReply,
+  DetailedResponse,
+  ErrorClassByKind,
+  MeasuredResponse,
   Operation,
   PdMeta,
-  Ranges,
-  ReadAnswer,
-  ResourceBudgets,
+  ResourceGroupsController,
+  ScopedGcClient,
+  ServedRead,
   SnapshotBound,
   TransactionState,
-  TransportMaker,
   Version2Weights,
 } from "./internal.d.ts";
 import type {
@@ -56,13 +57,12 @@ import type {
   PdStore,
   PdStoresOptions,
 } from "./pd.d.ts";
-import type { KvCommands } from "./plan.d.ts";
-import type { Locks, PipelinedOptions } from "./txn.d.ts";
+import type { RpcCommands } from "./plan.d.ts";
 import type { Transport as Transport2 } from "@connectrpc/connect";
 export * as codec from "./codec.d.ts";
 
 export type AnyTikvError = {
-  [K in ErrorKind]: K extends keyof DataErrors ? DataErrors[K] : TikvError<K>;
+  [K in ErrorKind]: K extends keyof ErrorClassByKind ? ErrorClassByKind[K] : TikvError<K>;
 }[ErrorKind];
 export type ApiVersion = 1 | "v1ttl" | 2;
 export type ApiVersionInput = 1 | 2 | "v1" | "v1ttl" | "v2";
@@ -122,9 +122,9 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
   readonly filter?: ((write: PlannedWrite) => boolean) | undefined;
   readonly onLock?: "resolve" | "conflict" | undefined;
   readonly assertions?: "off" | "fast" | "strict" | undefined;
-  readonly onFullDisk?: "refuse" | "write-almost-full" | "write-full" | undefined;
+  readonly onFullDisk?: "reject" | "refuse" | "write-almost-full" | "write-full" | undefined;
   readonly syncLog?: boolean | undefined;
-  readonly txnSource?: bigint | undefined;
+  readonly txnSource?: number | bigint | undefined;
   readonly maxEntryBytes?: number | undefined;
   readonly maxTotalBytes?: number | undefined;
   readonly maxKeys?: number | undefined;
@@ -149,6 +149,13 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 export type CallStep = "turn" | "timestamp" | "region" | "units";
+export interface CancelFlashbackOptions extends CallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly concurrency?: number | undefined;
+}
+export interface CancelFlashbackResult {
+  readonly regions: number;
+}
 export interface Change<K = Uint8Array, V = Uint8Array> {
   readonly key: K;
   readonly value: V | undefined;
@@ -171,9 +178,11 @@ export interface Changes<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
 }
 export interface ChangesOptions {
   readonly since?: Timestamp | string | undefined;
+  readonly cursor?: string | undefined;
+  readonly dataMode?: "raw" | "txn" | undefined;
   readonly mode?: "raw" | "txn" | undefined;
   readonly signal?: AbortSignal | undefined;
-  readonly exceptSource?: bigint | undefined;
+  readonly exceptSource?: number | bigint | undefined;
   readonly historyTtlMs?: number | undefined;
   readonly maxBufferedBytes?: number | undefined;
   readonly spillDirectory?: string | undefined;
@@ -193,9 +202,10 @@ export interface Client extends AsyncDisposable {
     target: Iterable<KeyInput> | PrefixInput,
     options?: WatchOptions<V>,
   ): AsyncIterable<WatchedState<ValueOut<V>>>;
-  holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory>;
+  acquireGcBarrier(options?: GcBarrierOptions): Promise<GcBarrierHandle>;
+  holdHistory(options?: GcBarrierOptions): Promise<GcBarrierHandle>;
   keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
-  gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult>;
+  gc(target: Timestamp | GcRetention, options?: GcOptions): Promise<GcResult>;
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O>;
   with(options: CallOptions): Client;
   health(options?: CallOptions): Promise<Health>;
@@ -230,6 +240,7 @@ export type ClientEvent = {
   readonly queueMs?: number | undefined;
   readonly storeMs?: number | undefined;
   readonly sentBytes?: number | undefined;
+  readonly receivedBytes?: number | undefined;
   readonly answerBytes?: number | undefined;
   readonly forwardedTo?: string | undefined;
   readonly source?: string | undefined;
@@ -250,6 +261,14 @@ export type ClientEvent = {
   readonly address: string;
   readonly commands: number;
   readonly waiting: number;
+} | {
+  readonly type: "batch-blocked";
+  readonly address: string;
+  readonly waiting: number;
+} | {
+  readonly type: "idle-close";
+  readonly stores: number;
+  readonly durationMs: number;
 } | {
   readonly type: "late-answer";
   readonly address: string;
@@ -303,6 +322,10 @@ export type ClientEvent = {
   readonly type: "fair-lock";
   readonly keys: number;
   readonly conflicts: number;
+  readonly reused?: number | undefined;
+} | {
+  readonly type: "lock-resolution";
+  readonly state: "started" | "finished";
 } | {
   readonly type: "heartbeat-end";
   readonly durationMs: number;
@@ -431,6 +454,7 @@ export type ClientEvent = {
 export interface ClientOptions {
   readonly apiVersion?: ApiVersionInput | undefined;
   readonly keyspace?: string | undefined;
+  readonly dataMode?: "raw" | "txn" | "mixed" | undefined;
   readonly mode?: "raw" | "txn" | "mixed" | undefined;
   readonly timeoutMs?: number | undefined;
   readonly attemptTimeoutMs?: number | undefined;
@@ -439,8 +463,10 @@ export interface ClientOptions {
   readonly closeTimeoutMs?: number | undefined;
   readonly waitForPd?: boolean | undefined;
   readonly allowForwarding?: boolean | undefined;
+  readonly tsoConcurrency?: number | undefined;
   readonly parallelTimestampRequests?: number | undefined;
   readonly tsoBatchWaitMs?: number | undefined;
+  readonly tsoFollowerProxy?: boolean | undefined;
   readonly timestampsThroughFollowers?: boolean | undefined;
   readonly pdTimeoutMs?: number | undefined;
   readonly pdCircuitBreaker?: PdCircuitBreakerOptions | undefined;
@@ -449,12 +475,13 @@ export interface ClientOptions {
   readonly resolveAddress?: ResolveAddress | undefined;
   readonly connectionsPerStore?: number | undefined;
   readonly maxBatchSize?: number | undefined;
-  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | undefined;
+  readonly batchPolicy?: "none" | "overload" | "adaptive" | "always" | CustomBatchPolicy | undefined;
   readonly maxBatchWaitMs?: number | undefined;
   readonly batchWaitSize?: number | undefined;
   readonly overloadThreshold?: number | undefined;
   readonly compression?: "none" | "gzip" | undefined;
   readonly maxInFlightRequests?: number | undefined;
+  readonly regionConcurrency?: number | undefined;
   readonly maxConcurrentParts?: number | undefined;
   readonly regionCacheBytes?: number | undefined;
   readonly regionCacheTtlMs?: number | undefined;
@@ -482,6 +509,7 @@ export interface ClientOptions {
   readonly localLatches?: number | undefined;
   readonly resourceGroup?: string | undefined;
   readonly resourceControl?: boolean | ResourceControlOptions | undefined;
+  readonly gcSchedule?: GcScheduleOptions | undefined;
   readonly gc?: GcScheduleOptions | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
   readonly tracer?: TracerLike | undefined;
@@ -503,6 +531,7 @@ export interface Clock {
     readonly background?: boolean;
   }): Timer;
   turn?(callback: () => void): void;
+  onCollected?(object: object, callback: () => void): Timer;
   afterLife?(object: object, callback: () => void): Timer;
   pauseFor?<T>(work: Promise<T>): Promise<T>;
 }
@@ -513,7 +542,7 @@ export interface Codec<T> {
   encode(value: T): Uint8Array;
   decode(bytes: Uint8Array): T;
 }
-export interface Command<I, O> extends CommandFacts<I, O> {
+export interface Command<I, O> extends CommandInfo<I, O> {
   readonly name: CommandName;
 }
 export type CommandName = keyof Descriptors;
@@ -542,7 +571,7 @@ export interface CommitWaitOptions {
 }
 export interface ConnectOptions extends ClientOptions {
   readonly signal?: AbortSignal | undefined;
-  readonly transport?: Transport | TransportMaker | undefined;
+  readonly transport?: Transport | TransportFactory | undefined;
 }
 export interface ContextOptions {
   readonly priority?: "low" | "normal" | "high" | undefined;
@@ -554,16 +583,24 @@ export interface CoprocessorRange {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
 }
-export interface CoprocessorReply {
+export type CoprocessorReply = CoprocessorResponse;
+export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
+  readonly version: string;
+  readonly ranges: Iterable<ViewRange<K>>;
+  readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
+}
+export interface CoprocessorResponse {
   readonly ranges: readonly CoprocessorRange[];
   readonly data: Uint8Array;
 }
-export interface CoprocessorRequest<K extends KeyCodec<unknown> = ByteKeys> {
-  readonly version: string;
-  readonly ranges: Iterable<RawRange<K>>;
-  readonly data: Uint8Array | ((ranges: readonly CoprocessorRange[]) => Uint8Array);
-}
 export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
+export interface CustomBatchPolicy {
+  readonly strategy: "interval" | "probability";
+  readonly threshold?: number | undefined;
+  readonly weight?: number | undefined;
+  readonly maxInterval?: number | undefined;
+  readonly roundSizeUpAt?: number | undefined;
+}
 export declare class DeadlockError extends TikvError<"deadlock"> {
   readonly key: Uint8Array;
   readonly lockTs: Timestamp;
@@ -594,6 +631,7 @@ export interface DeletedRange {
 export interface DestroyRangeOptions extends CallOptions {
   readonly timeoutMs?: number | undefined;
   readonly concurrency?: number | undefined;
+  readonly ignoreBackups?: boolean | undefined;
 }
 export interface DestroyedRange extends DeletedRange {
   readonly stores: number;
@@ -629,6 +667,7 @@ export interface ErrorContext {
   readonly regionId?: bigint | undefined;
   readonly storeId?: bigint | undefined;
   readonly address?: string | undefined;
+  readonly waits?: readonly RetryCause[] | undefined;
   readonly causes?: readonly RetryCause[] | undefined;
   readonly requests?: readonly StoreTimes[] | undefined;
   readonly steps?: StepTimes | undefined;
@@ -658,7 +697,7 @@ export type ErrorKind =
   | "undetermined"
   | "protocol"
   | "server";
-export interface FlashbackOptions extends ReopenRangeOptions {
+export interface FlashbackOptions extends CancelFlashbackOptions {
   readonly to: Timestamp;
   readonly cursor?: string | undefined;
   readonly onProgress?: ((progress: FlashbackProgress) => void) | undefined;
@@ -672,9 +711,20 @@ export interface FlashbackResult {
   readonly regions: number;
   readonly beforeTs: Timestamp;
 }
-export interface GcKeep {
-  readonly keepMs: number;
+export interface GcBarrierHandle extends AsyncDisposable {
+  readonly ts: Timestamp;
+  readonly name: string;
+  readonly signal: AbortSignal;
+  advance(ts: Timestamp): void;
+  detach(options?: CallOptions): Promise<void>;
+  release(options?: CallOptions): Promise<void>;
 }
+export interface GcBarrierOptions extends CallOptions {
+  readonly ts?: Timestamp | undefined;
+  readonly name?: string | undefined;
+  readonly ttlMs?: number | undefined;
+}
+export type GcKeep = GcRetention;
 export interface GcOptions extends CallOptions {
   readonly timeoutMs?: number | undefined;
   readonly waitMs?: number | undefined;
@@ -693,6 +743,9 @@ export interface GcResult {
   readonly locks: number;
   readonly regions: number;
 }
+export interface GcRetention {
+  readonly keepMs: number;
+}
 export interface GcScheduleOptions {
   readonly keepMs: number;
   readonly everyMs?: number | undefined;
@@ -709,19 +762,8 @@ export interface Health {
   readonly cachedRegions: number;
   readonly cachedRegionBytes: number;
 }
-export interface HeldHistory extends AsyncDisposable {
-  readonly ts: Timestamp;
-  readonly name: string;
-  readonly signal: AbortSignal;
-  advance(ts: Timestamp): void;
-  detach(options?: CallOptions): Promise<void>;
-  release(options?: CallOptions): Promise<void>;
-}
-export interface HoldHistoryOptions extends CallOptions {
-  readonly ts?: Timestamp | undefined;
-  readonly name?: string | undefined;
-  readonly ttlMs?: number | undefined;
-}
+export type HeldHistory = GcBarrierHandle;
+export type HoldHistoryOptions = GcBarrierOptions;
 export interface InsertOptions {
   readonly lazy?: boolean | undefined;
 }
@@ -748,7 +790,7 @@ export type Interceptor = (
   call: InterceptedCall,
   next: (call: InterceptedCall) => Promise<unknown>,
 ) => Promise<unknown>;
-export type IsolationLevel = "snapshot" | "read-committed" | "read-committed-check-ts";
+export type IsolationLevel = ReadIsolation;
 export type KeyArgument<K> = K | (K extends Uint8Array ? KeyInput : never);
 export interface KeyCodec<T> extends Codec<T> {
   readonly ordered: boolean;
@@ -785,8 +827,8 @@ export declare class KeyMap<V> implements ReadonlyKeyMap<V> {
   reserve(count: number): this;
   delete(key: KeyInput): boolean;
   clear(): void;
-  mapValues<T>(valueOf: (value: V) => T): KeyMap<T>;
-  mapDefined<T>(valueOf: (value: V) => T | undefined): KeyMap<T>;
+  mapValues<T>(mapValue: (value: V) => T): KeyMap<T>;
+  mapDefined<T>(mapValue: (value: V) => T | undefined): KeyMap<T>;
   keys(): IterableIterator<Uint8Array>;
   values(): IterableIterator<V>;
   entries(): IterableIterator<[Uint8Array, V]>;
@@ -820,7 +862,7 @@ export interface KeyVersion {
   readonly commitTs: Timestamp | undefined;
   readonly value: Uint8Array | undefined;
 }
-export declare const Kv: KvCommands;
+export declare const Kv: RpcCommands;
 export type Liveness = "reachable" | "unreachable" | "unknown";
 export interface LoadOptions extends PutOptions {
   readonly onProgress?: ((progress: LoadProgress) => void) | undefined;
@@ -833,13 +875,7 @@ export interface LockOptions extends CallOptions {
   readonly waitMs?: number | undefined;
   readonly shared?: boolean | undefined;
 }
-export interface LockScanOptions<K = never> extends CallOptions {
-  readonly limit: number;
-  readonly reverse?: boolean | undefined;
-  readonly after?: K | undefined;
-  readonly waitMs?: number | undefined;
-  readonly skipLocked?: boolean | undefined;
-}
+export type LockScanOptions<K = never> = ScanForUpdateOptions<K>;
 export declare class LockWaitTimeoutError extends TikvError<"lock-wait-timeout"> {
   readonly key: Uint8Array;
   readonly lockTs: Timestamp;
@@ -848,6 +884,19 @@ export declare class LockWaitTimeoutError extends TikvError<"lock-wait-timeout">
 export interface LockWaitTimeoutErrorOptions extends TikvErrorOptions {
   readonly key: Uint8Array;
   readonly lockTs: Timestamp;
+}
+export interface Locks {
+  waiting(): readonly ResolvingLock[];
+  outcome(txn: {
+    readonly startTs: Timestamp;
+    readonly primary: KeyInput;
+  }, options?: CallOptions): Promise<WriteOutcome>;
+  endOf(txn: {
+    readonly startTs: Timestamp;
+    readonly primary: KeyInput;
+  }, options?: CallOptions): Promise<WriteOutcome>;
+  resolve(locks: Iterable<LockInfo>, options?: ResolveLocksOptions): Promise<ResolvedLocks>;
+  scan(range: RangeInput, options?: ScanLocksOptions): AsyncGenerator<LockInfo, void, undefined>;
 }
 export interface LoggerLike {
   debug(message: string, ...details: unknown[]): unknown;
@@ -870,6 +919,7 @@ export type Observer = (event: ClientEvent) => void;
 export declare class Pd {
   readonly keyspaces: PdKeyspaces;
   readonly config: PdConfig;
+  readonly safePoints: PdGc;
   readonly gc: PdGc;
   readonly placement: PdPlacement;
   readonly labels: PdLabels;
@@ -896,21 +946,24 @@ export declare class Pd {
   regions(range: RangeInput | readonly RangeInput[], options?: PdRegionsOptions): AsyncIterable<PdRegion>;
   store(id: StoreId, options?: CallOptions): Promise<PdStore | undefined>;
   stores(options?: PdStoresOptions): Promise<PdStore[]>;
+  splitRegions(keys: readonly KeyInput[], options?: PdSplitOptions): Promise<PdSplit>;
   split(keys: readonly KeyInput[], options?: PdSplitOptions): Promise<PdSplit>;
+  scatterRegions(ids: readonly RegionId[], options?: PdScatterOptions): Promise<PdScatter>;
   scatter(ids: readonly RegionId[], options?: PdScatterOptions): Promise<PdScatter>;
   operator(regionId: RegionId, options?: CallOptions): Promise<PdOperator | undefined>;
   hotRegions(kind: "read" | "write", options?: CallOptions): Promise<PdHotRegion[]>;
   mergeRegions(source: RegionId, target: RegionId, options?: CallOptions): Promise<void>;
+  transferLeader(regionId: RegionId, storeId: StoreId, options?: CallOptions): Promise<void>;
   moveLeader(regionId: RegionId, storeId: StoreId, options?: CallOptions): Promise<void>;
   http(method: string, path: string, options?: PdHttpOptions): Promise<unknown>;
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
-  meta(keys?: ApiKeyCodec): PdMeta;
+  meta(keyCodec?: ApiKeyCodec): PdMeta;
   timestampWithin(operation: Operation): Promise<Timestamp>;
   get time(): ClusterTime;
   txnSafePointWithin(operation: Operation): Promise<SnapshotBound>;
-  createBudgets(): ResourceBudgets;
-  get gcSteps(): GcSteps;
+  createBudgets(): ResourceGroupsController;
+  get gcSteps(): ScopedGcClient;
 }
 export interface PdCircuitBreakerOptions {
   readonly errorPercent: number;
@@ -919,10 +972,16 @@ export interface PdCircuitBreakerOptions {
   readonly coolDownMs?: number | undefined;
   readonly probes?: number | undefined;
 }
+export interface PipelinedOptions {
+  readonly flushBytes?: number | undefined;
+  readonly flushConcurrency?: number | undefined;
+  readonly resolveConcurrency?: number | undefined;
+  readonly writeThrottleRatio?: number | undefined;
+}
 export interface Plan<O, A> {
   retryRegionErrors(): Plan<O, A>;
   concurrency(parts: number): Plan<O, A>;
-  merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B>;
+  merge<B>(initial: B, step: (result: B, response: O) => B): Plan<O, B>;
   run(options?: CallOptions): Promise<A>;
 }
 export interface PlanStart<I, O> {
@@ -936,14 +995,15 @@ export interface PlannedWrite {
   readonly isInsert: boolean;
   readonly isLocked: boolean;
 }
-export interface PoolTally {
+export interface PoolStats {
   readonly polls: number;
   readonly wallMs: number;
   readonly queueMs: number;
   readonly maxQueueMs: number;
   readonly cpuMs: number;
 }
-export type PrefixIn<K> = Extract<RawRange<K>, {
+export type PoolTally = PoolStats;
+export type PrefixIn<K> = Extract<ViewRange<K>, {
   readonly prefix: unknown;
 }>["prefix"];
 export interface PrefixInput<P = KeyInput> {
@@ -999,15 +1059,32 @@ export interface RangeRunOptions extends CallOptions {
   readonly countsRegions?: boolean | undefined;
   readonly onProgress?: ((progress: RangeProgress) => void) | undefined;
 }
-export interface RangeTally {
+export interface RangeStats {
   readonly keys?: number | undefined;
   readonly bytes?: number | undefined;
 }
+export type RangeTally = RangeStats;
 export interface RangeTask {
   readonly range: KeyRange;
   readonly regions: number;
   readonly signal: AbortSignal;
-  count(done: RangeTally): void;
+  count(done: RangeStats): void;
+}
+export interface Ranges {
+  run(
+    range: RangeInput,
+    work: (task: RangeTask) => Promise<unknown> | unknown,
+    options?: RangeRunOptions,
+  ): Promise<RangeProgress>;
+  unsafeDestroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
+  destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
+  delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
+  split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
+  scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
+  checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
+  flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
+  cancelFlashback(range: RangeInput, options?: CancelFlashbackOptions): Promise<CancelFlashbackResult>;
+  reopen(range: RangeInput, options?: CancelFlashbackOptions): Promise<CancelFlashbackResult>;
 }
 export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends RawView<K, V> {
@@ -1022,14 +1099,16 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
     plugin: string,
     request: CoprocessorRequest<K>,
     options?: CallOptions,
-  ): Promise<CoprocessorReply[]>;
+  ): Promise<CoprocessorResponse[]>;
 }
 export interface RawChecksum {
   readonly checksum: bigint;
+  readonly keys: number;
+  readonly bytes: number;
   readonly totalKeys: bigint;
   readonly totalBytes: bigint;
 }
-export type RawRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
+export type RawRange<K> = ViewRange<K>;
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
@@ -1042,46 +1121,47 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
     options?: LoadOptions,
   ): Promise<LoadProgress>;
   batchDelete(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<void>;
-  deleteRange(range: RawRange<K>, options?: CallOptions): Promise<void>;
+  deleteRange(range: ViewRange<K>, options?: CallOptions): Promise<void>;
   deletePrefix(prefix: PrefixIn<K>, options?: CallOptions): Promise<void>;
-  scan(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  scan(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: ViewRange<K>, options?: ScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   batchScan(
-    ranges: Iterable<RawRange<K>>,
+    ranges: Iterable<ViewRange<K>>,
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]>;
-  batchScanKeys(ranges: Iterable<RawRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
-  checksum(range: RawRange<K>, options?: CallOptions): Promise<RawChecksum>;
+  batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
+  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum>;
   ttl(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 export declare class ReadDetails {
-  get requests(): ReadonlyMap<string, RequestTally>;
+  get requests(): ReadonlyMap<string, RequestStats>;
   get waits(): ReadonlyMap<string, RetryCause>;
   get cacheHits(): number;
   get locks(): number;
   get lockMs(): number;
-  get scan(): ScanTally;
-  get time(): TimeTally;
-  get pool(): PoolTally;
-  get replicas(): ReplicaTally;
-  get units(): UnitTally;
-  get traffic(): TrafficTally;
+  get scan(): ScanStats;
+  get time(): TimeStats;
+  get pool(): PoolStats;
+  get replicas(): ReplicaStats;
+  get units(): UnitStats;
+  get traffic(): TrafficStats;
   merge(other: ReadDetails): void;
   toJSON(): Record<string, unknown>;
   toString(): string;
-  addReply(name: string, { attempts, durationMs, reply }: {
+  addReply(name: string, { attempts, durationMs, reply: response }: {
     readonly attempts: number;
     readonly durationMs: number;
-    readonly reply: (Partial<DetailedReply> & MeasuredReply) | undefined;
+    readonly reply: (Partial<DetailedResponse> & MeasuredResponse) | undefined;
   }): void;
   addWaits(operation: Operation): void;
-  readonly addAnswer: (answer: ReadAnswer) => void;
-  addUnits(units: UnitTally): void;
-  addTraffic(traffic: TrafficTally): void;
+  readonly addAnswer: (response: ServedRead) => void;
+  addUnits(units: UnitStats): void;
+  addTraffic(traffic: TrafficStats): void;
   addLocks(count: number, durationMs: number): void;
   addCacheHits(count: number): void;
 }
+export type ReadIsolation = "snapshot" | "read-committed" | "read-committed-check-ts";
 export interface ReadLockOptions extends CallOptions {
   readonly waitMs?: number | undefined;
   readonly onlyIfExists?: boolean | undefined;
@@ -1092,13 +1172,21 @@ export interface Reader<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
-  scan(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  scan(range: ViewRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
+  scanKeys(range: ViewRange<K>, options?: ReadScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
   ): Reader<K2, V2>;
+}
+export interface ReaderLike<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
+  extends Pick<Reader<K, V>, "get" | "has" | "batchGet" | "scan" | "scanKeys"> {
+  count?(range: ViewRange<K>, options?: CallOptions): Promise<number>;
+  sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
+    prefix: KeyInput,
+    codecs?: ViewCodecs<K2, V2>,
+  ): ReaderLike<K2, V2>;
 }
 export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends Iterable<[K, V]> {
   readonly size: number;
@@ -1111,31 +1199,28 @@ export interface ReadonlyKeyMap<V, K = Uint8Array, A = KeyArgument<K>> extends I
   [Symbol.iterator](): IterableIterator<[K, V]>;
 }
 export type RegionId = bigint;
-export interface ReopenRangeOptions extends CallOptions {
-  readonly timeoutMs?: number | undefined;
-  readonly concurrency?: number | undefined;
-}
-export interface ReopenedRange {
-  readonly regions: number;
-}
-export type ReplicaRead = "leader" | "follower" | "mixed" | "prefer-leader" | "learner" | "closest";
+export type ReopenRangeOptions = CancelFlashbackOptions;
+export type ReopenedRange = CancelFlashbackResult;
+export type ReplicaRead = "leader" | "follower" | "any" | "mixed" | "prefer-leader" | "learner" | "closest";
 export interface ReplicaReadOptions {
   readonly replicaRead?: ReplicaRead | ((keys: number) => ReplicaRead) | undefined;
   readonly matchLabels?: Readonly<Record<string, string>> | undefined;
   readonly matchStores?: readonly bigint[] | undefined;
   readonly busyThresholdMs?: number | undefined;
 }
-export interface ReplicaTally {
+export interface ReplicaStats {
   readonly leaders: number;
   readonly followers: number;
   readonly staleHits: number;
   readonly staleMisses: number;
 }
+export type ReplicaTally = ReplicaStats;
 export type RequestLog = "requests" | "reads" | "writes" | "immediately";
-export interface RequestTally {
+export interface RequestStats {
   readonly count: number;
   readonly totalMs: number;
 }
+export type RequestTally = RequestStats;
 export interface RequestTrace {
   readonly id?: string | Uint8Array | undefined;
   readonly log?: readonly RequestLog[] | undefined;
@@ -1145,6 +1230,7 @@ export type ResolveAddress = (address: string, about: {
 }) => string | DialTarget | undefined | Promise<string | DialTarget | undefined>;
 export interface ResolveLocksOptions extends CallOptions {
   readonly readTs?: Timestamp | undefined;
+  readonly lite?: boolean | undefined;
   readonly onlyThese?: boolean | undefined;
   readonly requestSource?: string | undefined;
 }
@@ -1169,7 +1255,15 @@ export interface RetryCause {
   readonly count: number;
   readonly waitedMs: number;
 }
+export declare const Rpc: RpcCommands;
 export type Savepoint = BufferCheckpoint;
+export interface ScanForUpdateOptions<K = never> extends CallOptions {
+  readonly limit: number;
+  readonly reverse?: boolean | undefined;
+  readonly after?: K | undefined;
+  readonly waitMs?: number | undefined;
+  readonly skipLocked?: boolean | undefined;
+}
 export interface ScanLocksOptions extends CallOptions {
   readonly maxTs?: Timestamp | undefined;
 }
@@ -1199,7 +1293,7 @@ export declare class ScanResult<T> implements AsyncIterable<T> {
   toPage(): Promise<ScanPage<T>>;
   mapPages<U>(change: (page: readonly T[]) => readonly U[] | Promise<readonly U[]>): ScanResult<U>;
 }
-export interface ScanTally {
+export interface ScanStats {
   readonly processedVersions: bigint;
   readonly processedBytes: bigint;
   readonly totalVersions: bigint;
@@ -1209,6 +1303,7 @@ export interface ScanTally {
   readonly skippedKeys: bigint;
   readonly skippedDeletes: bigint;
 }
+export type ScanTally = ScanStats;
 export interface ScatterRangeOptions extends CallOptions {
   readonly timeoutMs?: number | undefined;
 }
@@ -1230,10 +1325,10 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
     options?: CallOptions,
   ): Promise<ReadonlyKeyMap<VersionedValue<ValueOut<V>>, KeyOut<K>>>;
   scan(
-    range: RawRange<K>,
+    range: ViewRange<K>,
     options?: SnapshotScanOptions<KeyIn<K>>,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  scanKeys(range: ViewRange<K>, options?: SnapshotScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
   sub<K2 extends KeyCodec<unknown> = K, V2 extends Codec<unknown> = V>(
     prefix: KeyInput,
     codecs?: ViewCodecs<K2, V2>,
@@ -1246,7 +1341,7 @@ export interface SnapshotOptions extends CallOptions, ReplicaReadOptions, Contex
   readonly staleMs?: number | undefined;
   readonly maxStaleMs?: number | undefined;
   readonly staleRead?: boolean | undefined;
-  readonly isolation?: IsolationLevel | undefined;
+  readonly isolation?: ReadIsolation | undefined;
   readonly fillCache?: boolean | undefined;
   readonly taskId?: bigint | undefined;
   readonly firstAttemptTimeoutMs?: number | undefined;
@@ -1286,6 +1381,7 @@ export interface SpanStart {
 }
 export type SpanValue = string | number | boolean;
 export interface SplitRange extends ScatteredRange {
+  readonly boundaries: readonly Uint8Array[];
   readonly borders: readonly Uint8Array[];
 }
 export interface SplitRangeOptions extends ScatterRangeOptions {
@@ -1303,10 +1399,11 @@ export interface StatementOptions {
   readonly maxRuns?: number | undefined;
   readonly waitMs?: number | undefined;
 }
-export interface StepTally {
+export interface StepStats {
   readonly count: number;
   readonly totalMs: number;
 }
+export type StepTally = StepStats;
 export type StepTimes = {
   readonly [S in CallStep]?: number;
 };
@@ -1354,7 +1451,7 @@ export interface TikvErrorOptions {
   readonly cause?: unknown;
   readonly context?: ErrorContext | undefined;
 }
-export interface TimeTally {
+export interface TimeStats {
   readonly waitMs: number;
   readonly processMs: number;
   readonly kvReadMs: number;
@@ -1363,12 +1460,13 @@ export interface TimeTally {
   readonly blockReadMs: number;
   readonly rpcMs: number;
 }
+export type TimeTally = TimeStats;
 export declare class TimeoutError extends TikvError<"timeout"> {
   constructor(message: string, options?: TikvErrorOptions);
 }
 export interface Timer {
   cancel(): void;
-  readonly keepAlive?: ((isKept: boolean) => void) | undefined;
+  readonly keepAlive?: ((shouldRef: boolean) => void) | undefined;
 }
 export type Timestamp = bigint & {
   readonly __brand: "Timestamp";
@@ -1386,12 +1484,13 @@ export interface TracerLike {
   startSpan(name: string, options?: SpanStart): SpanLike;
   startActiveSpan?<T>(name: string, options: SpanStart, work: (span: SpanLike) => T): T;
 }
-export interface TrafficTally {
+export interface TrafficStats {
   readonly sentBytes: number;
   readonly receivedBytes: number;
   readonly otherZoneSentBytes: number;
   readonly otherZoneReceivedBytes: number;
 }
+export type TrafficTally = TrafficStats;
 export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues>
   extends Reader<K, V>, AsyncDisposable {
   readonly startTs: Timestamp;
@@ -1417,8 +1516,8 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
     options?: ReadLockOptions,
   ): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   scanForUpdate(
-    range: RawRange<K>,
-    options: LockScanOptions<KeyIn<K>>,
+    range: ViewRange<K>,
+    options: ScanForUpdateOptions<KeyIn<K>>,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]>;
   update(
     key: KeyIn<K>,
@@ -1443,14 +1542,14 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
 }
 export declare class TransactionDetails {
   readonly reads: ReadDetails;
-  get requests(): ReadonlyMap<string, WriteTally>;
-  get steps(): ReadonlyMap<TransactionStep, StepTally>;
+  get requests(): ReadonlyMap<string, WriteStats>;
+  get steps(): ReadonlyMap<TransactionStep, StepStats>;
   get waits(): ReadonlyMap<string, RetryCause>;
   get locks(): number;
   get resolveMs(): number;
-  get time(): TimeTally;
-  get units(): UnitTally;
-  get traffic(): TrafficTally;
+  get time(): TimeStats;
+  get units(): UnitStats;
+  get traffic(): TrafficStats;
   get writeTime(): WriteTime;
   get attempts(): number;
   get writtenKeys(): number;
@@ -1462,14 +1561,14 @@ export declare class TransactionDetails {
   addMutations(keys: number, bytes: number): void;
   addStep(step: TransactionStep, durationMs: number): void;
   addWaits(operation: Operation): void;
-  addUnits(units: UnitTally): void;
-  addTraffic(traffic: TrafficTally): void;
+  addUnits(units: UnitStats): void;
+  addTraffic(traffic: TrafficStats): void;
   addLocks(count: number, durationMs: number): void;
   beginRequest(name: string, { regionId, storeId, now }: {
     readonly regionId: bigint;
     readonly storeId: bigint;
     readonly now: () => number;
-  }): (reply: (Partial<DetailedReply> & MeasuredReply) | undefined) => void;
+  }): (response: (Partial<DetailedResponse> & MeasuredResponse) | undefined) => void;
 }
 export type TransactionIsolation = "snapshot" | "serializable";
 export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
@@ -1479,15 +1578,19 @@ export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
 export type TransactionStateName = TransactionState["name"];
 export type TransactionStep = "begin" | "lock" | "latch" | "commit" | "validate" | "timestamp";
 export interface Transport {
-  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryReply>;
+  unary(endpoint: Endpoint, path: string, message: Uint8Array, options: WireOptions): Promise<UnaryResponse>;
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream;
-  http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpReply>;
+  http?(endpoint: Endpoint, request: HttpRequest, options: WireOptions): Promise<HttpResponse>;
   connect(endpoint: Endpoint, deadline: Deadline): Promise<void>;
   closeAddress(address: string, version?: number): void;
   mayStall?(address: string): boolean;
+  drain?(): void;
+  keepsProcessAlive?(): boolean;
   close(): Promise<void>;
   readonly waitsForEnds?: boolean | undefined;
 }
+export type TransportFactory = (options: Http2TransportOptions) => Transport | Promise<Transport>;
+export type TransportMaker = TransportFactory;
 export declare class TxnAbortedError extends TikvError<"txn-aborted"> {
   readonly startTs: Timestamp | undefined;
   constructor(message: string, options?: TxnAbortedErrorOptions);
@@ -1499,12 +1602,12 @@ export declare class UndeterminedError extends TikvError<"undetermined"> {
   readonly startTs: Timestamp | undefined;
   readonly primary: Uint8Array | undefined;
   constructor(message: string, options?: UndeterminedErrorOptions);
-  resolve(options?: CallOptions): Promise<WriteFate>;
+  resolve(options?: CallOptions): Promise<WriteOutcome>;
 }
 export interface UndeterminedErrorOptions extends TikvErrorOptions {
   readonly startTs?: Timestamp | undefined;
   readonly primary?: Uint8Array | undefined;
-  readonly resolve?: ((options?: CallOptions) => Promise<WriteFate>) | undefined;
+  readonly resolve?: ((options?: CallOptions) => Promise<WriteOutcome>) | undefined;
 }
 export declare class UnfinishedFlashbackError extends UndeterminedError {
   readonly cursor: string;
@@ -1514,17 +1617,23 @@ export interface UnfinishedFlashbackErrorOptions extends TikvErrorOptions {
   readonly startTs: Timestamp;
   readonly cursor: string;
 }
-export interface UnitTally {
+export interface UnitStats {
   readonly read: number;
   readonly write: number;
   readonly version2: number;
   readonly waitMs: number;
 }
+export type UnitTally = UnitStats;
 export interface UpdateOptions extends CallOptions {
   readonly waitMs?: number | undefined;
 }
 export declare const VERSION: string;
-export type ValueIn<V> = KeyArgument<ValueOf<V>>;
+export type ValueIn<V> =
+  | KeyArgument<ValueOf<V>>
+  | (V extends {
+    readonly schema: StandardSchema<infer I, unknown>;
+  } ? I
+    : never);
 export type ValueOf<C> = C extends Codec<infer T> ? T : never;
 export type ValueOut<V> = ValueOf<V>;
 export interface VersionedValue<V = Uint8Array> {
@@ -1540,6 +1649,7 @@ export interface ViewOptions extends CallOptions {
   readonly ttlSeconds?: number | undefined;
   readonly resourceGroup?: string | undefined;
 }
+export type ViewRange<K> = PrefixInput<KeyArgument<PrefixOf<K>>> | BoundsInput<KeyArgument<BoundOf<K>>>;
 export interface WarmUp {
   readonly regions: number;
   readonly stores: number;
@@ -1589,7 +1699,8 @@ export type WriteConflictReason =
   | "not-locked-key-conflict"
   | "local-latch"
   | "read-validation";
-export type WriteFate = {
+export type WriteFate = WriteOutcome;
+export type WriteOutcome = {
   readonly state: "committed";
   readonly commitTs: Timestamp;
 } | {
@@ -1597,13 +1708,14 @@ export type WriteFate = {
 } | {
   readonly state: "unknown";
 };
-export interface WriteTally {
+export interface WriteStats {
   readonly count: number;
   readonly totalMs: number;
   readonly busyMs: number;
   readonly regions: number;
   readonly slowest: SlowestRequest;
 }
+export type WriteTally = WriteStats;
 export interface WriteTime {
   readonly latchMs: number;
   readonly lockWaitMs: number;
@@ -1625,4 +1737,4 @@ export declare function keyAfter(key: Uint8Array): Uint8Array;
 export declare function logicalOf(timestamp: Timestamp): number;
 export declare function physicalMsOf(timestamp: Timestamp): number;
 export declare function prefixEnd(prefix: Uint8Array): Uint8Array;
-export declare function timestampOf(physicalMs: bigint, logical: bigint): Timestamp;
+export declare function timestampOf(physicalMs: number | bigint, logical?: number | bigint): Timestamp;

@@ -15,8 +15,8 @@ import type {
   KeyOut,
   PrefixKeyCodec,
   Raw,
-  RawRange,
   Reader,
+  ReaderLike,
   ScanOptions,
   ScanResult,
   Transaction,
@@ -25,15 +25,22 @@ import type {
   ValueOf,
   ValueOut,
   ViewCodecs,
+  ViewRange,
 } from "./client.d.ts";
 import type { TupleItem, TuplePrefix } from "./codec.d.ts";
 
 export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
+  readonly prefix: Uint8Array;
+  readonly codecs: {
+    readonly key: K;
+    readonly value: V;
+  };
   in(txn: ViewsOf<Transaction>): CollectionWriter<K, V, I, U>;
   in(raw: WithoutIndexes<I, U, ViewsOf<AtomicRaw>>): AtomicRaw<K, V>;
   in(raw: WithoutIndexes<I, U, ViewsOf<Raw>>): Raw<K, V>;
   in(reader: ReaderViews): CollectionReader<K, V, I, U>;
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
+  migrate(client: TransactionRunner, options?: MigrateOptions<KeyOut<K>>): Promise<MigrateResult<KeyOut<K>>>;
 }
 export interface CollectionOptions<K, V, I, U> {
   readonly prefix: KeyInput;
@@ -49,6 +56,7 @@ export type CollectionReader<K extends KeyCodec<unknown>, V extends Codec<unknow
 export type CollectionWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
   & EntryWriter<K, V>
   & IndexReaders<K, V, I, U>;
+export type DeclaredIndexes<I> = string extends keyof I ? NoIndexes : I;
 export type EntryOf<C> = C extends Collection<infer _K, infer V, infer _I, infer _U> ? ValueOf<V> : never;
 export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
   Reader<K, V>,
@@ -65,9 +73,9 @@ export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
   ): Promise<ValueOut<V> | undefined>;
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void>;
 }
-export type Given<I> = string extends keyof I ? NoIndexes : I;
+export type Given<I> = DeclaredIndexes<I>;
 export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleItem[]
-  ? RawRange<PrefixKeyCodec<P, TuplePrefix<P>>>
+  ? ViewRange<PrefixKeyCodec<P, TuplePrefix<P>>>
   : never;
 export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F> {
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
@@ -85,9 +93,24 @@ export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, 
 export type IndexValue = TupleItem | readonly [TupleItem, ...TupleItem[]] | undefined;
 export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : never;
 export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
+export interface MigrateOptions<K = unknown> extends CallOptions {
+  readonly within?: KeyInput | undefined;
+  readonly dryRun?: boolean | undefined;
+  readonly cursor?: string | undefined;
+  readonly onProgress?: ((progress: MigrateProgress<K>) => unknown) | undefined;
+}
+export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
+  readonly skipped: readonly SkippedRecord<K>[];
+  readonly cursor: string;
+}
+export interface MigrateResult<K = unknown> extends ReindexProgress {
+  readonly rewritten: number;
+  readonly failed: number;
+  readonly skipped: readonly SkippedRecord<K>[];
+}
 export type NoIndexes = Readonly<Record<never, never>>;
 export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
-export interface ReaderViews extends ViewsOf<Reader> {
+export interface ReaderViews extends ViewsOf<ReaderLike> {
   readonly checksum?: undefined;
 }
 export interface ReindexOptions extends CallOptions {
@@ -113,9 +136,10 @@ export interface TransactionRunner {
     options?: CallOptions & {
       readonly maxAttempts?: number;
       readonly isolation?: "snapshot";
+      readonly mode?: "optimistic" | "pessimistic";
     },
   ): Promise<T>;
-  snapshot(options?: CallOptions): Promise<Reader>;
+  snapshot(options?: CallOptions): Promise<ReaderLike>;
 }
 export declare class UniqueIndexError extends KeyExistsError {
   readonly index: string;
@@ -139,4 +163,4 @@ export declare function defineCollection<
   V extends Codec<unknown>,
   I extends Indexes<ValueOf<V>>,
   U extends Indexes<ValueOf<V>>,
->(options: CollectionOptions<K, V, I, U>): Collection<K, V, Given<I>, Given<U>>;
+>(options: CollectionOptions<K, V, I, U>): Collection<K, V, DeclaredIndexes<I>, DeclaredIndexes<U>>;

@@ -2,13 +2,13 @@
 // Written by `deno task api`. Do not edit.
 
 import type { Environment, Observer, Transport } from "./client.d.ts";
-import type { DialWatcher, ResolveEndpoint, TlsOptions } from "./internal.d.ts";
+import type { DialWatcher, ResolveEndpoint, TransportTlsOptions } from "./internal.d.ts";
 export { Transport } from "./client.d.ts";
 
 export interface Http2TransportOptions {
   readonly environment?: Environment | undefined;
   readonly observer?: Observer | undefined;
-  readonly tls?: TlsOptions | undefined;
+  readonly tls?: TransportTlsOptions | undefined;
   readonly resolve?: ResolveEndpoint | undefined;
   readonly connectTimeoutMs?: number | undefined;
   readonly pingIntervalMs?: number | undefined;

@@ -29,23 +29,27 @@ export interface ConnectionId {
 export declare class Deadline {
   readonly clock: Clock;
   readonly at: number;
-  readonly signal: AbortSignal | undefined;
+  readonly token: AbortSignal | undefined;
   readonly startedAt: number;
   constructor(clock: Clock, at: number, signal?: AbortSignal, startedAt?: number);
   static after(clock: Clock, timeoutMs: number, signal?: AbortSignal): Deadline;
   static never(clock: Clock): Deadline;
   within(timeoutMs: number): Deadline;
   withSignal(signal: AbortSignal): Deadline;
+  get signal(): AbortSignal | undefined;
   remainingMs(): number;
   elapsedMs(): number;
   get isAborted(): boolean;
   isAbortReason(error: unknown): boolean;
+  isExpired(): boolean;
   isOver(): boolean;
-  throwIfOver(what: string): void;
-  timeoutError(what: string, cause?: unknown): TimeoutError;
-  race<T>(promise: Promise<T>, what: string): Promise<T>;
-  onOver(what: string, callback: (reason: unknown) => void): () => void;
-  sleep(ms: number, what: string): Promise<void>;
+  throwIfExpired(action: string): void;
+  throwIfOver(action: string): void;
+  timeoutError(action: string, cause?: unknown): TimeoutError;
+  race<T>(promise: Promise<T>, action: string): Promise<T>;
+  onExpired(action: string, callback: (reason: unknown) => void): () => void;
+  onOver(action: string, callback: (reason: unknown) => void): () => void;
+  sleep(ms: number, action: string): Promise<void>;
 }
 export interface DialOptions {
   readonly host: string;
@@ -91,14 +95,15 @@ export declare const GRPC: {
   readonly DATA_LOSS: 15;
   readonly UNAUTHENTICATED: 16;
 };
-export interface HttpReply {
-  readonly status: number;
-  readonly body: Uint8Array;
-}
+export type HttpReply = HttpResponse;
 export interface HttpRequest {
   readonly method: string;
   readonly target: string;
   readonly body?: Uint8Array | undefined;
+}
+export interface HttpResponse {
+  readonly status: number;
+  readonly body: Uint8Array;
 }
 export type Metadata = Readonly<Record<string, string>>;
 export declare class RpcError extends TikvError {
@@ -131,8 +136,9 @@ export interface TxnClient
     AsyncDisposable {
   with(options: CallOptions): TxnClient;
 }
-export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gc">;
-export interface UnaryReply {
+export type TxnConnectOptions = Omit<ConnectOptions, "meter" | "resourceControl" | "gcSchedule" | "gc">;
+export type UnaryReply = UnaryResponse;
+export interface UnaryResponse {
   readonly headers: Metadata;
   readonly trailers: Metadata;
   readonly message: Uint8Array;

@@ -10,8 +10,8 @@ import type {
   KeyIn,
   KeyInput,
   KeyOut,
-  RawRange,
   Reader,
+  ReaderLike,
   ReadonlyKeyMap,
   ScanOptions,
   ScanResult,
@@ -19,12 +19,17 @@ import type {
   Transaction,
   ValueIn,
   ValueOut,
+  ViewRange,
 } from "./client.d.ts";
 
 export interface Expiring<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   in(txn: Transaction): ExpiringWriter<K, V>;
-  in(snapshot: ExpiringViews): ExpiringReader<K, V>;
-  get(client: NewestClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
+  in(
+    snapshot: ReaderLike & {
+      readonly ts: Timestamp;
+    },
+  ): ExpiringReader<K, V>;
+  get(client: SnapshotClient, key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   sweep(client: SweepClient, options?: SweepOptions): Promise<SweepResult>;
   startSweeper(client: SweepClient, options?: SweeperOptions): Sweeper;
 }
@@ -39,11 +44,11 @@ export interface ExpiringReader<K extends KeyCodec<unknown>, V extends Codec<unk
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
   batchGet(keys: Iterable<KeyIn<K>>, options?: CallOptions): Promise<ReadonlyKeyMap<ValueOut<V>, KeyOut<K>>>;
   scan(
-    range: RawRange<K>,
+    range: ViewRange<K>,
     options?: ExpiringScanOptions<KeyIn<K>>,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  scanKeys(range: RawRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
-  count(range: RawRange<K>, options?: CallOptions): Promise<number>;
+  scanKeys(range: ViewRange<K>, options?: ExpiringScanOptions<KeyIn<K>>): ScanResult<KeyOut<K>>;
+  count(range: ViewRange<K>, options?: CallOptions): Promise<number>;
   expiresAtMs(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 export type ExpiringScanOptions<K = never> = ScanOptions<K>;
@@ -60,12 +65,17 @@ export interface ExpiryOptions {
   readonly ttlMs?: number | undefined;
   readonly expiresAtMs?: number | undefined;
 }
-export interface NewestClient {
+export type NewestClient = SnapshotClient;
+export interface SnapshotClient {
   snapshot(
     options?: CallOptions & {
       readonly ts?: "latest" | undefined;
     },
-  ): Promise<ExpiringViews>;
+  ): Promise<
+    ReaderLike & {
+      readonly ts: Timestamp;
+    }
+  >;
 }
 export interface SweepClient {
   transaction<T>(

@@ -2,7 +2,7 @@
 // Written by `deno task api`. Do not edit.
 
 import type { Client } from "./client.d.ts";
-import type { Callback } from "./internal.d.ts";
+import type { NodeCallback } from "./internal.d.ts";
 import type { StoreOptions } from "./keyv.d.ts";
 export { StoreOptions } from "./keyv.d.ts";
 
@@ -10,13 +10,13 @@ export interface SessionPackage {
   readonly Store: abstract new (...args: any[]) => object;
 }
 export interface SessionStore {
-  get(sid: string, callback: Callback<StoredSession | null>): void;
-  set(sid: string, session: StoredSession, callback?: Callback<void>): void;
-  touch(sid: string, session: StoredSession, callback?: Callback<void>): void;
-  destroy(sid: string, callback?: Callback<void>): void;
-  all(callback: Callback<StoredSession[]>): void;
-  length(callback: Callback<number>): void;
-  clear(callback?: Callback<void>): void;
+  get(sid: string, callback: NodeCallback<StoredSession | null>): void;
+  set(sid: string, session: StoredSession, callback?: NodeCallback<void>): void;
+  touch(sid: string, session: StoredSession, callback?: NodeCallback<void>): void;
+  destroy(sid: string, callback?: NodeCallback<void>): void;
+  all(callback: NodeCallback<StoredSession[]>): void;
+  length(callback: NodeCallback<number>): void;
+  clear(callback?: NodeCallback<void>): void;
   close(): Promise<void>;
 }
 export type SessionStoreClass<P extends SessionPackage> = new (

@@ -85,43 +85,22 @@ import type {
   AssertionFailedError,
   CommandName,
   DeadlockError,
-  DeletedRange,
-  DeleteRangeOptions,
-  DestroyedRange,
-  DestroyRangeOptions,
   DialTarget,
-  FlashbackOptions,
-  FlashbackResult,
   KeyExistsError,
   LockWaitTimeoutError,
-  RangeChecksum,
-  RangeChecksumOptions,
-  RangeInput,
-  RangeProgress,
-  RangeRunOptions,
-  RangeTask,
-  ReopenedRange,
-  ReopenRangeOptions,
-  ScatteredRange,
-  ScatterRangeOptions,
   SnapshotTooOldError,
-  SplitRange,
-  SplitRangeOptions,
-  SplitTarget,
   TimeoutError,
   Timestamp,
-  Transport,
   TxnAbortedError,
   UndeterminedError,
   WriteConflictError,
 } from "./client.d.ts";
-import type { Http2TransportOptions } from "./connect-node.d.ts";
 import type { Deadline, Endpoint, Metadata } from "./edge.d.ts";
-import type { ApiKeyCodec, ApiVersion } from "./pd.d.ts";
+import type { ApiKeyCodec, ApiVersionName } from "./pd.d.ts";
 import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
 import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
 
-export interface DataErrors {
+export interface ErrorClassByKind {
   "timeout": TimeoutError;
   "undetermined": UndeterminedError;
   "write-conflict": WriteConflictError;
@@ -132,21 +111,7 @@ export interface DataErrors {
   "key-exists": KeyExistsError;
   "assertion-failed": AssertionFailedError;
 }
-export interface Ranges {
-  run(
-    range: RangeInput,
-    work: (task: RangeTask) => Promise<unknown> | unknown,
-    options?: RangeRunOptions,
-  ): Promise<RangeProgress>;
-  destroy(range: RangeInput, options?: DestroyRangeOptions): Promise<DestroyedRange>;
-  delete(range: RangeInput, options?: DeleteRangeOptions): Promise<DeletedRange>;
-  split(range: RangeInput, into: SplitTarget, options?: SplitRangeOptions): Promise<SplitRange>;
-  scatter(range: RangeInput, options?: ScatterRangeOptions): Promise<ScatteredRange>;
-  checksum(range: RangeInput, options?: RangeChecksumOptions): Promise<RangeChecksum>;
-  flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
-  reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
-}
-export interface CommandFacts<I, O> extends MessageCodec<I, O> {
+export interface CommandInfo<I, O> extends MessageCodec<I, O> {
   readonly path: string;
   readonly batchTag: number | undefined;
   readonly hasContext: boolean;
@@ -155,9 +120,11 @@ export interface CommandFacts<I, O> extends MessageCodec<I, O> {
   readonly isIdempotent: boolean;
   readonly isLong?: boolean | undefined;
   readonly mayReadReplica?: boolean | undefined;
-  readonly gone?: string | undefined;
+  readonly unsupportedReason?: string | undefined;
   readonly since?: string | undefined;
-  meetsItself?(reply: O): boolean;
+  maySeeOwnWrite?(response: O): boolean;
+  readonly gone?: string | undefined;
+  meetsItself?(response: O): boolean;
 }
 export type Descriptors = {
   readonly KvGet: typeof KvGet;
@@ -209,7 +176,6 @@ export type Descriptors = {
   readonly Compact: typeof Compact;
   readonly Empty: typeof Empty;
 };
-export type TransportMaker = (options: Http2TransportOptions) => Transport | Promise<Transport>;
 export declare class PdMeta {}
 export declare class Operation {}
 export interface ClusterTime {
@@ -220,19 +186,19 @@ export interface SnapshotBound {
   readonly ts: Timestamp;
   readonly isCollecting: boolean;
 }
-export declare class ResourceBudgets {}
-export interface GcSteps {
-  readonly calls: GcCalls;
+export declare class ResourceGroupsController {}
+export interface ScopedGcClient {
+  readonly calls: GcClient;
   readonly scope: GcScope;
 }
-export interface DetailedReply extends RegionReply {
+export interface DetailedResponse extends RegionResponse {
   execDetailsV2Bytes: Uint8Array | undefined;
 }
-export interface MeasuredReply {
+export interface MeasuredResponse {
   readonly execDetailsV2Bytes?: Uint8Array | undefined;
   readonly execDetailsV2?: ExecDetailsV2 | undefined;
 }
-export interface ReadAnswer {
+export interface ServedRead {
   readonly isLeader: boolean;
   readonly isStale: boolean;
   readonly isFirst: boolean;
@@ -246,7 +212,8 @@ export interface Version2Weights {
   readonly cacheMiss: number;
   readonly round: number;
   readonly row: number;
-  readonly answerByte: number;
+  readonly responseByte: number;
+  readonly answerByte?: number;
 }
 export interface BufferCheckpoint {
   readonly position: number;
@@ -259,100 +226,118 @@ export type TransactionState =
   | RollingBackState
   | RolledBackState;
 export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
-export type ReplyOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
-export interface ListenTlsOptions extends Pick<TlsMaterial, "ca" | "cert" | "key"> {
+export type ResponseOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
+export interface ListenTlsOptions extends Pick<TransportTlsMaterial, "ca" | "cert" | "key"> {
   readonly requireClientCertificate?: boolean | undefined;
 }
-export type Callback<T> = (error: unknown, result?: T) => void;
+export type NodeCallback<T> = (error: unknown, result?: T) => void;
 export type Service = (call: ServerCall) => ServerHandlers | undefined;
 export interface Listener {
   readonly address: string;
   close(): Promise<void>;
   disconnectAll(): void;
 }
-export interface Lag {
+export interface ReplicationLag {
   readonly ms: number;
   readonly sinceMs: number;
   readonly sinceTs: bigint;
 }
-export interface TlsOptions extends TlsMaterial {
-  readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
+export interface TransportTlsOptions extends TransportTlsMaterial {
+  readonly reload?: (() => TransportTlsMaterial | Promise<TransportTlsMaterial>) | undefined;
 }
-export type ResolveEndpoint = (address: string, about: {
+export type ResolveEndpoint = (address: string, context: {
   readonly kind: Endpoint["kind"];
 }) => DialTarget | Promise<DialTarget>;
 export type DialWatcher = (address: string) => (failure: Error | undefined) => void;
 export interface MessageCodec<I, O> {
   encode(body: I): Uint8Array;
   decode(bytes: Uint8Array): O;
-  readonly decodeFrom?: ((reader: Reader) => O) | undefined;
+  readonly decodeFrom?: ((reader: ProtoReader) => O) | undefined;
 }
-export declare const KvGet: Descriptor<GetBody, GetReply>;
-export declare const KvBatchGet: Descriptor<BatchGetBody, BatchGetReply>;
-export declare const KvScan: Descriptor<ScanBody, ScanReply>;
-export declare const KvBufferBatchGet: Generated<BufferBatchGetRequest, BufferBatchGetResponse>;
-export declare const KvPrewrite: Descriptor<PrewriteBody, PrewriteReply>;
-export declare const KvCommit: Descriptor<CommitBody, CommitReply>;
-export declare const KvFlush: Generated<FlushRequest, FlushResponse>;
-export declare const KvCleanup: Generated<CleanupRequest, CleanupResponse>;
-export declare const KvBatchRollback: Generated<BatchRollbackRequest, BatchRollbackResponse>;
-export declare const KvPessimisticLock: Descriptor<PessimisticLockBody, PessimisticLockReply>;
-export declare const KVPessimisticRollback: Generated<
+export declare const KvGet: Descriptor<GetBody, GetResponse>;
+export declare const KvBatchGet: Descriptor<BatchGetBody, BatchGetResponse>;
+export declare const KvScan: Descriptor<ScanBody, ScanResponse>;
+export declare const KvBufferBatchGet: GeneratedDescriptor<BufferBatchGetRequest, BufferBatchGetResponse>;
+export declare const KvPrewrite: Descriptor<PrewriteBody, PrewriteResponse>;
+export declare const KvCommit: Descriptor<CommitBody, CommitResponse>;
+export declare const KvFlush: GeneratedDescriptor<FlushRequest, FlushResponse>;
+export declare const KvCleanup: GeneratedDescriptor<CleanupRequest, CleanupResponse>;
+export declare const KvBatchRollback: GeneratedDescriptor<BatchRollbackRequest, BatchRollbackResponse>;
+export declare const KvPessimisticLock: Descriptor<PessimisticLockBody, PessimisticLockResponse>;
+export declare const KVPessimisticRollback: GeneratedDescriptor<
   PessimisticRollbackRequest,
   PessimisticRollbackResponse
 >;
-export declare const KvTxnHeartBeat: Generated<TxnHeartBeatRequest, TxnHeartBeatResponse>;
-export declare const KvCheckTxnStatus: Generated<CheckTxnStatusRequest, CheckTxnStatusResponse>;
-export declare const KvCheckSecondaryLocks: Generated<
+export declare const KvTxnHeartBeat: GeneratedDescriptor<TxnHeartBeatRequest, TxnHeartBeatResponse>;
+export declare const KvCheckTxnStatus: GeneratedDescriptor<CheckTxnStatusRequest, CheckTxnStatusResponse>;
+export declare const KvCheckSecondaryLocks: GeneratedDescriptor<
   CheckSecondaryLocksRequest,
   CheckSecondaryLocksResponse
 >;
-export declare const KvScanLock: Generated<ScanLockRequest, ScanLockResponse>;
-export declare const KvResolveLock: Generated<ResolveLockRequest, ResolveLockResponse>;
-export declare const KvGC: Generated<GCRequest, GCResponse>;
-export declare const KvDeleteRange: Generated<DeleteRangeRequest, DeleteRangeResponse>;
-export declare const KvPrepareFlashbackToVersion: Generated<
+export declare const KvScanLock: GeneratedDescriptor<ScanLockRequest, ScanLockResponse>;
+export declare const KvResolveLock: GeneratedDescriptor<ResolveLockRequest, ResolveLockResponse>;
+export declare const KvGC: GeneratedDescriptor<GCRequest, GCResponse>;
+export declare const KvDeleteRange: GeneratedDescriptor<DeleteRangeRequest, DeleteRangeResponse>;
+export declare const KvPrepareFlashbackToVersion: GeneratedDescriptor<
   PrepareFlashbackToVersionRequest,
   PrepareFlashbackToVersionResponse
 >;
-export declare const KvFlashbackToVersion: Generated<FlashbackToVersionRequest, FlashbackToVersionResponse>;
-export declare const RawGet: Descriptor<RawGetBody, RawGetReply>;
-export declare const RawBatchGet: Descriptor<RawBatchGetBody, RawBatchGetReply>;
-export declare const RawPut: Descriptor<RawPutBody, RawReply>;
-export declare const RawBatchPut: Descriptor<RawBatchPutBody, RawReply>;
-export declare const RawDelete: Descriptor<RawDeleteBody, RawReply>;
-export declare const RawBatchDelete: Descriptor<RawBatchDeleteBody, RawReply>;
-export declare const RawScan: Descriptor<RawScanBody, RawScanReply>;
-export declare const RawBatchScan: Generated<RawBatchScanRequest, RawBatchScanResponse>;
-export declare const RawDeleteRange: Generated<RawDeleteRangeRequest, RawDeleteRangeResponse>;
-export declare const RawGetKeyTTL: Generated<RawGetKeyTTLRequest, RawGetKeyTTLResponse>;
-export declare const RawCompareAndSwap: Generated<RawCASRequest, RawCASResponse>;
-export declare const RawChecksum: Generated<RawChecksumRequest, RawChecksumResponse>;
-export declare const RawCoprocessor: Generated<RawCoprocessorRequest, RawCoprocessorResponse>;
-export declare const Coprocessor: Generated<Request, Response>;
-export declare const SplitRegion: Generated<SplitRegionRequest, SplitRegionResponse>;
-export declare const MvccGetByKey: Generated<MvccGetByKeyRequest, MvccGetByKeyResponse>;
-export declare const MvccGetByStartTs: Generated<MvccGetByStartTsRequest, MvccGetByStartTsResponse>;
-export declare const UnsafeDestroyRange: Generated<UnsafeDestroyRangeRequest, UnsafeDestroyRangeResponse>;
-export declare const GetStoreSafeTS: Generated<StoreSafeTSRequest, StoreSafeTSResponse>;
-export declare const GetLockWaitInfo: Generated<GetLockWaitInfoRequest, GetLockWaitInfoResponse>;
-export declare const GetHealthFeedback: Generated<GetHealthFeedbackRequest, GetHealthFeedbackResponse>;
-export declare const BroadcastTxnStatus: Generated<BroadcastTxnStatusRequest, BroadcastTxnStatusResponse>;
-export declare const RegisterLockObserver: Generated<
+export declare const KvFlashbackToVersion: GeneratedDescriptor<
+  FlashbackToVersionRequest,
+  FlashbackToVersionResponse
+>;
+export declare const RawGet: Descriptor<RawGetBody, RawGetResponse>;
+export declare const RawBatchGet: Descriptor<RawBatchGetBody, RawBatchGetResponse>;
+export declare const RawPut: Descriptor<RawPutBody, RawResponse>;
+export declare const RawBatchPut: Descriptor<RawBatchPutBody, RawResponse>;
+export declare const RawDelete: Descriptor<RawDeleteBody, RawResponse>;
+export declare const RawBatchDelete: Descriptor<RawBatchDeleteBody, RawResponse>;
+export declare const RawScan: Descriptor<RawScanBody, RawScanResponse>;
+export declare const RawBatchScan: GeneratedDescriptor<RawBatchScanRequest, RawBatchScanResponse>;
+export declare const RawDeleteRange: GeneratedDescriptor<RawDeleteRangeRequest, RawDeleteRangeResponse>;
+export declare const RawGetKeyTTL: GeneratedDescriptor<RawGetKeyTTLRequest, RawGetKeyTTLResponse>;
+export declare const RawCompareAndSwap: GeneratedDescriptor<RawCASRequest, RawCASResponse>;
+export declare const RawChecksum: GeneratedDescriptor<RawChecksumRequest, RawChecksumResponse>;
+export declare const RawCoprocessor: GeneratedDescriptor<RawCoprocessorRequest, RawCoprocessorResponse>;
+export declare const Coprocessor: GeneratedDescriptor<Request, Response>;
+export declare const SplitRegion: GeneratedDescriptor<SplitRegionRequest, SplitRegionResponse>;
+export declare const MvccGetByKey: GeneratedDescriptor<MvccGetByKeyRequest, MvccGetByKeyResponse>;
+export declare const MvccGetByStartTs: GeneratedDescriptor<MvccGetByStartTsRequest, MvccGetByStartTsResponse>;
+export declare const UnsafeDestroyRange: GeneratedDescriptor<
+  UnsafeDestroyRangeRequest,
+  UnsafeDestroyRangeResponse
+>;
+export declare const GetStoreSafeTS: GeneratedDescriptor<StoreSafeTSRequest, StoreSafeTSResponse>;
+export declare const GetLockWaitInfo: GeneratedDescriptor<GetLockWaitInfoRequest, GetLockWaitInfoResponse>;
+export declare const GetHealthFeedback: GeneratedDescriptor<
+  GetHealthFeedbackRequest,
+  GetHealthFeedbackResponse
+>;
+export declare const BroadcastTxnStatus: GeneratedDescriptor<
+  BroadcastTxnStatusRequest,
+  BroadcastTxnStatusResponse
+>;
+export declare const RegisterLockObserver: GeneratedDescriptor<
   RegisterLockObserverRequest,
   RegisterLockObserverResponse
 >;
-export declare const CheckLockObserver: Generated<CheckLockObserverRequest, CheckLockObserverResponse>;
-export declare const RemoveLockObserver: Generated<RemoveLockObserverRequest, RemoveLockObserverResponse>;
-export declare const PhysicalScanLock: Generated<PhysicalScanLockRequest, PhysicalScanLockResponse>;
-export declare const Compact: Generated<CompactRequest, CompactResponse>;
-export declare const Empty: Generated<BatchCommandsEmptyRequest, BatchCommandsEmptyResponse>;
-export declare class GcCalls {}
+export declare const CheckLockObserver: GeneratedDescriptor<
+  CheckLockObserverRequest,
+  CheckLockObserverResponse
+>;
+export declare const RemoveLockObserver: GeneratedDescriptor<
+  RemoveLockObserverRequest,
+  RemoveLockObserverResponse
+>;
+export declare const PhysicalScanLock: GeneratedDescriptor<PhysicalScanLockRequest, PhysicalScanLockResponse>;
+export declare const Compact: GeneratedDescriptor<CompactRequest, CompactResponse>;
+export declare const Empty: GeneratedDescriptor<BatchCommandsEmptyRequest, BatchCommandsEmptyResponse>;
+export declare class GcClient {}
 export interface GcScope {
   readonly keyspaceId: number;
   readonly isGlobal?: boolean | undefined;
 }
-export interface RegionReply {
+export interface RegionResponse {
   regionError: Error | undefined;
 }
 export interface ActiveState {
@@ -377,7 +362,7 @@ export interface RolledBackState {
   readonly name: "rolled-back";
   readonly cause: unknown;
 }
-export interface TlsMaterial {
+export interface TransportTlsMaterial {
   readonly ca?: string | Uint8Array | undefined;
   readonly cert?: string | Uint8Array | undefined;
   readonly key?: string | Uint8Array | undefined;
@@ -398,19 +383,20 @@ export interface ServerHandlers {
   onEnd?(): void;
   onDrain?(): void;
 }
-export declare class Reader {}
-export interface Descriptor<I, O> extends CommandFacts<I, O>, Policies<I> {
+export declare class ProtoReader {}
+export interface Descriptor<I, O> extends CommandInfo<I, O>, CommandPolicies<I> {
   readonly name: string;
   encodeKeys(body: I, keys: ApiKeyCodec): I;
-  decodeKeys(reply: O, keys: ApiKeyCodec): O;
-  readonly quirks: Quirks<I, O>;
+  decodeKeys(response: O, keys: ApiKeyCodec): O;
+  readonly quirks: CommandTraits<I, O>;
+  readonly needs: Callback<[body: I], Capability | undefined> | undefined;
 }
 export interface GetBody {
   readonly key: Uint8Array;
   readonly version: bigint;
   readonly needCommitTs?: boolean | undefined;
 }
-export interface GetReply extends DetailedReply {
+export interface GetResponse extends DetailedResponse {
   error: KeyError | undefined;
   value: Uint8Array;
   notFound: boolean;
@@ -421,8 +407,8 @@ export interface BatchGetBody {
   readonly version: bigint;
   readonly needCommitTs?: boolean | undefined;
 }
-export interface BatchGetReply extends DetailedReply {
-  pairs: KvPairReply[];
+export interface BatchGetResponse extends DetailedResponse {
+  pairs: DecodedKvPair[];
   error: KeyError | undefined;
 }
 export interface ScanBody {
@@ -434,11 +420,11 @@ export interface ScanBody {
   readonly endKey?: Uint8Array | undefined;
   readonly sampleStep?: number | undefined;
 }
-export interface ScanReply<P = KvPairReply> extends RegionReply {
+export interface ScanResponse<P = DecodedKvPair> extends RegionResponse {
   pairs: P[];
   error: KeyError | undefined;
 }
-export type Generated<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
+export type GeneratedDescriptor<I extends Message, O extends Message> = Descriptor<Init<GenMessage<I>>, O>;
 export interface PrewriteBody {
   readonly mutations: readonly MutationBody[];
   readonly primaryLock: Uint8Array;
@@ -457,7 +443,7 @@ export interface PrewriteBody {
   readonly forUpdateTsConstraints?: readonly ForUpdateTsConstraintBody[] | undefined;
   readonly txnFileChunks?: readonly bigint[] | undefined;
 }
-export interface PrewriteReply extends DetailedReply {
+export interface PrewriteResponse extends DetailedResponse {
   errors: KeyError[];
   minCommitTs: bigint;
   onePcCommitTs: bigint;
@@ -471,7 +457,7 @@ export interface CommitBody {
   readonly useAsyncCommit?: boolean | undefined;
   readonly isTxnFile?: boolean | undefined;
 }
-export interface CommitReply extends DetailedReply {
+export interface CommitResponse extends DetailedResponse {
   error: KeyError | undefined;
   commitVersion: bigint;
 }
@@ -490,19 +476,19 @@ export interface PessimisticLockBody {
   readonly lockOnlyIfExists?: boolean | undefined;
   readonly wakeUpMode?: PessimisticLockWakeUpMode | undefined;
 }
-export interface PessimisticLockReply extends DetailedReply {
+export interface PessimisticLockResponse extends DetailedResponse {
   errors: KeyError[];
   commitTs: bigint;
   value: Uint8Array;
   values: Uint8Array[];
   notFounds: boolean[];
-  results: PessimisticLockKeyResultReply[];
+  results: LockKeyResult[];
 }
 export interface RawGetBody {
   readonly key: Uint8Array;
   readonly cf?: string | undefined;
 }
-export interface RawGetReply extends RawReply {
+export interface RawGetResponse extends RawResponse {
   value: Uint8Array;
   notFound: boolean;
 }
@@ -510,8 +496,8 @@ export interface RawBatchGetBody {
   readonly keys: readonly Uint8Array[];
   readonly cf?: string | undefined;
 }
-export interface RawBatchGetReply extends RegionReply {
-  pairs: KvPairReply[];
+export interface RawBatchGetResponse extends RegionResponse {
+  pairs: DecodedKvPair[];
 }
 export interface RawPutBody {
   readonly key: Uint8Array;
@@ -520,7 +506,7 @@ export interface RawPutBody {
   readonly ttl?: bigint | undefined;
   readonly forCas?: boolean | undefined;
 }
-export interface RawReply extends RegionReply {
+export interface RawResponse extends RegionResponse {
   error: string;
 }
 export interface RawBatchPutBody {
@@ -548,7 +534,7 @@ export interface RawScanBody {
   readonly reverse?: boolean | undefined;
   readonly endKey?: Uint8Array | undefined;
 }
-export interface RawScanReply<P = KvPairReply> extends RegionReply {
+export interface RawScanResponse<P = DecodedKvPair> extends RegionResponse {
   kvs: P[];
 }
 export interface ServerStatus {
@@ -556,31 +542,41 @@ export interface ServerStatus {
   readonly message: string;
   readonly trailers?: Metadata | undefined;
 }
-export interface Policies<I> {
-  readonly timestamp: Callback2<[body: I], bigint | undefined> | undefined;
-  readonly guard: Callback2<[body: I, apiVersion: ApiVersion | undefined], string | undefined> | undefined;
+export interface CommandPolicies<I> {
+  readonly timestamp: Callback<[body: I], bigint | undefined> | undefined;
+  readonly guard: Callback<[body: I, apiVersion: ApiVersionName | undefined], string | undefined> | undefined;
   readonly cost: {
     readonly writesData: boolean;
     readonly endsLocks: boolean;
   };
   readonly origin: "tidb" | undefined;
 }
-export interface Quirks<I, O> {
+export interface CommandTraits<I, O> {
   readonly isUnary?: boolean;
   readonly needsTtl?: boolean;
   readonly destroysRange?: boolean;
   readonly returnsRegions?: boolean;
   readonly returnsBucketsVersion?: boolean;
   readonly hasOpaqueErrors?: boolean;
+  fieldNeeds?(body: I): Capability | undefined;
   encodeInChunks?(body: I): Chunks | undefined;
   collapseKey?(body: I): string | undefined;
   entrySizes?(body: I): {
     readonly keyBytes: number;
     readonly valueBytes: number;
   };
-  keysRead?(reply: O): number;
+  keysRead?(response: O): number;
 }
-export interface KvPairReply {
+export type Callback<A extends unknown[], R> = {
+  call(...parameters: A): R;
+}["call"];
+export interface Capability {
+  readonly server: "TiKV" | "PD";
+  readonly name: string;
+  readonly since: readonly [string, ...string[]];
+  readonly scope?: "replicas" | "verified" | undefined;
+}
+export interface DecodedKvPair {
   error: KeyError | undefined;
   key: Uint8Array;
   value: Uint8Array;
@@ -597,7 +593,7 @@ export interface ForUpdateTsConstraintBody {
   readonly index: number;
   readonly expectedForUpdateTs: bigint;
 }
-export interface PessimisticLockKeyResultReply {
+export interface LockKeyResult {
   type: PessimisticLockKeyResultType;
   value: Uint8Array;
   existence: boolean;
@@ -608,7 +604,4 @@ export interface KvPairBody {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
-export type Callback2<A extends unknown[], R> = {
-  call(...parameters: A): R;
-}["call"];
 export declare class Chunks {}

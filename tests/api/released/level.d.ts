@@ -16,6 +16,7 @@ export type LevelClass<P extends AbstractLevelPackage> = new (
 ) => InstanceType<P["AbstractLevel"]>;
 export interface LevelOptions {
   readonly prefix?: string | undefined;
+  readonly keyPrefix?: string | undefined;
   readonly keysBeginWith?: string | undefined;
   readonly keyEncoding?: unknown;
   readonly valueEncoding?: unknown;

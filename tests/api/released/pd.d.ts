@@ -12,8 +12,8 @@ import type {
   TikvError,
   Timestamp,
   Transport as Transport2,
+  TransportFactory,
 } from "./client.d.ts";
-import type { TransportMaker } from "./internal.d.ts";
 import type { Transport } from "@connectrpc/connect";
 export {
   BoundsInput,
@@ -30,7 +30,7 @@ export {
 } from "./client.d.ts";
 
 export interface ApiKeyCodec {
-  readonly apiVersion: ApiVersion;
+  readonly apiVersion: ApiVersionName;
   readonly mode: KeyMode;
   readonly keyspaceId: number;
   encodeKey(key: Uint8Array): Uint8Array;
@@ -43,7 +43,8 @@ export interface ApiKeyCodec {
   decodeRegionRange(encoded: KeyRange): KeyRange | undefined;
   decodeBucketKeys(encoded: readonly Uint8Array[]): Uint8Array[];
 }
-export type ApiVersion = "v1" | "v1ttl" | "v2";
+export type ApiVersion = ApiVersionName;
+export type ApiVersionName = "v1" | "v1ttl" | "v2";
 export type ControlTransport = Transport | ((address: string) => Transport);
 export type KeyMode = "raw" | "txn";
 export type PdBurst = number | "moderated" | "unlimited";
@@ -90,8 +91,10 @@ export type PdConnectionOptions = Pick<
   | "waitForPd"
   | "pdTimeoutMs"
   | "pdCircuitBreaker"
-  | "parallelTimestampRequests"
+  | "tsoConcurrency"
   | "tsoBatchWaitMs"
+  | "tsoFollowerProxy"
+  | "parallelTimestampRequests"
   | "timestampsThroughFollowers"
   | "tls"
   | "addressMap"
@@ -101,6 +104,7 @@ export type PdConnectionOptions = Pick<
   | "idleCloseMs"
   | "maxResponseBytes"
   | "observe"
+  | "slowCallMs"
   | "logger"
   | "tracer"
   | "expectClusterId"
@@ -119,7 +123,12 @@ export interface PdConsumption {
 }
 export type PdDynamicOptions = Pick<
   PdOptions,
-  "tsoBatchWaitMs" | "parallelTimestampRequests" | "timestampsThroughFollowers" | "allowFollowers"
+  | "tsoBatchWaitMs"
+  | "tsoConcurrency"
+  | "tsoFollowerProxy"
+  | "allowFollowers"
+  | "parallelTimestampRequests"
+  | "timestampsThroughFollowers"
 >;
 export declare class PdGc {
   private constructor();
@@ -223,7 +232,7 @@ export interface PdOptions extends PdConnectionOptions {
   readonly allowFollowers?: boolean | undefined;
   readonly allowForwarding?: boolean | undefined;
   readonly controlTransport?: ControlTransport | undefined;
-  readonly transport?: Transport2 | TransportMaker | undefined;
+  readonly transport?: Transport2 | TransportFactory | undefined;
 }
 export interface PdPeer {
   readonly id: bigint;
@@ -298,7 +307,7 @@ export declare class PdResourceGroups {
   add(name: string, settings: PdResourceGroupSettings, options?: CallOptions): Promise<void>;
   change(name: string, settings: Partial<PdResourceGroupSettings>, options?: CallOptions): Promise<void>;
   delete(name: string, options?: CallOptions): Promise<boolean>;
-  report(name: string, used: Partial<PdConsumption>, options?: CallOptions): Promise<void>;
+  report(name: string, usage: Partial<PdConsumption>, options?: CallOptions): Promise<void>;
   unitVersion(options?: CallOptions): Promise<number>;
 }
 export interface PdSafePointAdvance {
@@ -387,6 +396,9 @@ export interface PdStoreReport {
   readonly queries: number;
   readonly isBusy: boolean;
   readonly slowScore: number;
+  readonly damagedRegionIds?: readonly bigint[];
+  readonly isPaused?: true;
+  readonly isStopping?: true;
 }
 export interface PdStoresOptions extends CallOptions {
   readonly includeRemoved?: boolean | undefined;

@@ -2,7 +2,7 @@
 // Written by `deno task api`. Do not edit.
 
 import type { Command, CommandName } from "./client.d.ts";
-import type { BodyOf, ReplyOf } from "./internal.d.ts";
+import type { BodyOf, ResponseOf } from "./internal.d.ts";
 export {
   Command,
   CommandName,
@@ -11,16 +11,20 @@ export {
   PlanStart,
   RangeProgress,
   RangeRunOptions,
+  RangeStats,
   RangeTally,
   RangeTask,
+  Rpc,
   ScanResult,
 } from "./client.d.ts";
 
 export type Commands = {
-  readonly [C in CommandName]: Command<BodyOf<C>, ReplyOf<C>>;
+  readonly [C in CommandName]: Command<BodyOf<C>, ResponseOf<C>>;
 };
-export type KvCommands = {
-  readonly [C in CommandName as KvName<C>]: Commands[C];
+export type KvCommands = RpcCommands;
+export type KvName<C extends CommandName = CommandName> = RpcName<C>;
+export type RpcCommands = {
+  readonly [C in CommandName as RpcName<C>]: Commands[C];
 };
-export type KvName<C extends CommandName = CommandName> = C extends `KV${infer Rest}` ? `kv${Rest}`
+export type RpcName<C extends CommandName = CommandName> = C extends `KV${infer Rest}` ? `kv${Rest}`
   : Uncapitalize<C>;

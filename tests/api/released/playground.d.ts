@@ -4,15 +4,16 @@
 import type { ErrorSchema } from "../../../gen/errorpb_pb.ts";
 import type { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import type { ApiVersionInput, Clock, Environment, KeyInput, Random, Transport } from "./client.d.ts";
-import type { Lag, Listener, Service } from "./internal.d.ts";
+import type { Listener, ReplicationLag, Service } from "./internal.d.ts";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 export { ApiVersionInput, KeyInput } from "./client.d.ts";
 export { ManualClock, SeededRandom } from "./testing.d.ts";
 
-export type ApiVersion = "v1" | "v1ttl" | "v2";
+export type ApiVersion = ApiVersionName;
+export type ApiVersionName = "v1" | "v1ttl" | "v2";
 export declare class CallCounts {
-  add(method: string, place: string): void;
-  get(method: string, place?: string): number;
+  add(method: string, node: string): void;
+  get(method: string, node?: string): number;
   clear(): void;
 }
 export interface ClusterLimits {
@@ -20,7 +21,7 @@ export interface ClusterLimits {
   readonly maxEntryBytes: number;
 }
 export type ClusterMode = "raw" | "txn";
-export type CrashAction = "stop" | "restart" | "refuse";
+export type CrashAction = "stop" | "restart" | "reject" | "refuse";
 export interface ElectionOptions {
   readonly electionMs?: number | undefined;
 }
@@ -99,7 +100,7 @@ export declare class Faults {
   clear(): void;
   plan(target: () => FaultTarget): FaultPlan | undefined;
 }
-export interface FeedTrouble {
+export interface FeedFaults {
   readonly scanMs?: number | undefined;
   readonly repeats?: number | undefined;
   readonly fallbacks?: number | undefined;
@@ -107,6 +108,7 @@ export interface FeedTrouble {
   readonly congestions?: number | undefined;
   readonly busy?: number | undefined;
 }
+export type FeedTrouble = FeedFaults;
 export interface KeyOptions {
   readonly isEncoded?: boolean | undefined;
   readonly keyspace?: string | undefined;
@@ -166,7 +168,7 @@ export declare class Playground implements AsyncDisposable {
   get network(): MemoryNetwork;
   get pdAddresses(): readonly string[];
   get clusterId(): bigint;
-  get apiVersion(): ApiVersion;
+  get apiVersion(): ApiVersionName;
   get faults(): Faults;
   get crashes(): readonly StoreCrash[];
   get calls(): CallCounts;
@@ -179,10 +181,12 @@ export declare class Playground implements AsyncDisposable {
   encodeKey(key: KeyInput, options?: KeyOptions): Uint8Array;
   split(key: KeyInput, options?: KeyOptions): Promise<void>;
   merge(key: KeyInput, options?: KeyOptions): Promise<void>;
+  transferLeader(region: KeyInput | bigint, storeId?: bigint, options?: KeyOptions): Promise<void>;
   moveLeader(region: KeyInput | bigint, storeId?: bigint, options?: KeyOptions): Promise<void>;
   dropLeader(region: KeyInput | bigint, options?: KeyOptions): Promise<void>;
   addPeer(region: KeyInput | bigint, storeId: bigint, role?: PeerRole): Promise<void>;
   removePeer(region: KeyInput | bigint, storeId: bigint): Promise<void>;
+  splitBuckets(region: KeyInput | bigint, keys: readonly KeyInput[], options?: KeyOptions): Promise<void>;
   cutBuckets(region: KeyInput | bigint, keys: readonly KeyInput[], options?: KeyOptions): Promise<void>;
   freezePdRegions(isFrozen: boolean): void;
   stopStore(id: bigint, options?: {
@@ -197,19 +201,26 @@ export declare class Playground implements AsyncDisposable {
   }): Promise<bigint>;
   retireStore(id: bigint): void;
   removeStore(id: bigint): Promise<void>;
+  disconnectStore(id: bigint): void;
   cutStore(id: bigint): void;
   fillDisk(id: bigint, isFull?: boolean): void;
   losePessimisticLocks(region: KeyInput | bigint, options?: KeyOptions): void;
-  troubleFeeds(trouble: FeedTrouble): void;
+  setFeedFaults(faults: FeedFaults): void;
+  troubleFeeds(faults: FeedFaults): void;
   setSlowScore(id: bigint, score: number): void;
   setBusy(id: bigint, estimatedWaitMs: number): void;
   lagStore(id: bigint, ms: number): void;
+  setStoreVersion(id: bigint, version: string): void;
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void;
+  transferPdLeader(name?: string, options?: {
+    readonly electionMs?: number;
+  }): Promise<void>;
   movePdLeader(name?: string, options?: {
     readonly electionMs?: number;
   }): Promise<void>;
   stopPd(name: string): Promise<void>;
   startPd(name: string): Promise<void>;
+  disconnectPd(name: string): void;
   cutPd(name: string): void;
   compactPdStorage(): void;
   stallTso(ms: number): void;
@@ -225,7 +236,7 @@ export interface PlaygroundConnectOptions {
   readonly pd: readonly string[];
   readonly transport: Transport;
   readonly environment: Environment;
-  readonly apiVersion: ApiVersion;
+  readonly apiVersion: ApiVersionName;
   readonly mode: ClusterMode | undefined;
 }
 export interface PlaygroundOptions {
@@ -236,9 +247,11 @@ export interface PlaygroundOptions {
   readonly pdMembers?: 1 | 3 | undefined;
   readonly services?: PlaygroundServices | undefined;
   readonly apiVersion?: ApiVersionInput | undefined;
+  readonly dataMode?: ClusterMode | undefined;
   readonly mode?: ClusterMode | undefined;
   readonly keyspaces?: readonly string[] | undefined;
   readonly splitKeys?: readonly KeyInput[] | undefined;
+  readonly scatterRegions?: boolean | undefined;
   readonly spreadsRegions?: boolean | undefined;
   readonly environment?: Environment | undefined;
   readonly clock?: Clock | undefined;
@@ -251,6 +264,7 @@ export interface PlaygroundOptions {
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
   readonly maxTsAction?: MaxTsAction | undefined;
   readonly feedIntervalMs?: number | undefined;
+  readonly version?: PlaygroundVersion | undefined;
   readonly storeVersion?: string | undefined;
 }
 export interface PlaygroundPorts {
@@ -270,6 +284,7 @@ export interface PlaygroundTls {
   readonly key: string | Uint8Array;
   readonly ca?: string | Uint8Array | undefined;
 }
+export type PlaygroundVersion = "8.5" | "latest";
 export interface Region {
   readonly id: bigint;
   readonly start: Uint8Array;
@@ -288,7 +303,9 @@ export declare class ServiceControl {
   groups(): readonly KeyspaceGroup[];
   stop(name: string, options?: ElectionOptions): Promise<void>;
   start(name: string): Promise<void>;
+  disconnect(name: string): void;
   cut(name: string): void;
+  transferPrimary(groupId?: number, to?: string, options?: ElectionOptions): Promise<void>;
   movePrimary(groupId?: number, to?: string, options?: ElectionOptions): Promise<void>;
   splitGroup(keyspaces: readonly string[]): number;
   mergeGroup(groupId: number, options?: {
@@ -320,12 +337,18 @@ export interface StoreState {
   slowScore: number;
   feedbackCount: bigint;
   estimatedWaitMs: number;
-  lag: Lag | undefined;
+  lag: ReplicationLag | undefined;
   labels: ReadonlyMap<string, string>;
+  version?: string | undefined;
 }
 export declare const fault: {
   readonly delay: (ms: number) => FaultEffect;
   readonly dropRequest: () => FaultEffect;
+  readonly dropResponse: () => FaultEffect;
+  readonly internalError: (options?: FaultExecution) => FaultEffect;
+  readonly resetConnection: (options?: {
+    readonly isExecuted?: boolean;
+  }) => FaultEffect;
   readonly dropReply: () => FaultEffect;
   readonly failInside: (options?: FaultExecution) => FaultEffect;
   readonly cutStream: (options?: {

@@ -22,4 +22,6 @@ export interface RateLimiterTikvOptions {
   readonly sweepEveryMs?: number | undefined;
   readonly [option: string]: unknown;
 }
-export declare function defineRateLimiter<P extends RateLimiterPackage>(limiters: P): RateLimiterClass<P>;
+export declare function defineRateLimiter<P extends RateLimiterPackage>(
+  limiterPackage: P,
+): RateLimiterClass<P>;

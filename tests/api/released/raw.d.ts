@@ -10,6 +10,7 @@ export {
   CoprocessorRange,
   CoprocessorReply,
   CoprocessorRequest,
+  CoprocessorResponse,
   CountOf,
   KeyIn,
   KeyOut,
@@ -31,4 +32,5 @@ export {
   ValueOut,
   ViewCodecs,
   ViewOptions,
+  ViewRange,
 } from "./client.d.ts";

@@ -1,18 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Written by `deno task api`. Do not edit.
 
-import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type {
-  CallOptions,
-  KeyInput,
-  RangeInput,
-  ResolvedLocks,
-  ResolveLocksOptions,
-  ResolvingLock,
-  ScanLocksOptions,
-  Timestamp,
-  WriteFate,
-} from "./client.d.ts";
 export {
   BackgroundTask,
   BeginOptions,
@@ -34,10 +22,13 @@ export {
   DeleteRangeOptions,
   DestroyedRange,
   DestroyRangeOptions,
+  GcBarrierHandle,
+  GcBarrierOptions,
   GcKeep,
   GcOptions,
   GcProgress,
   GcResult,
+  GcRetention,
   HeldHistory,
   HoldHistoryOptions,
   InsertOptions,
@@ -48,35 +39,47 @@ export {
   KeyOut,
   KeyVersion,
   LockOptions,
+  Locks,
   LockScanOptions,
+  PipelinedOptions,
   PlannedWrite,
+  PoolStats,
   PoolTally,
   RawRange,
   ReadDetails,
   Reader,
+  ReaderLike,
+  ReadIsolation,
   ReadLockOptions,
   ReadScanOptions,
   ReplicaRead,
   ReplicaReadOptions,
+  ReplicaStats,
   ReplicaTally,
+  RequestStats,
   RequestTally,
   ResolvedLocks,
   ResolveLocksOptions,
   ResolvingLock,
   ResourceTagger,
   Savepoint,
+  ScanForUpdateOptions,
   ScanLocksOptions,
   ScanPage,
   ScanResult,
+  ScanStats,
   ScanTally,
   SlowestRequest,
   Snapshot,
   SnapshotOptions,
   SnapshotScanOptions,
   StatementOptions,
+  StepStats,
   StepTally,
   TaggedRequest,
+  TimeStats,
   TimeTally,
+  TrafficStats,
   TrafficTally,
   Transaction,
   TransactionDetails,
@@ -84,30 +87,17 @@ export {
   TransactionOptions,
   TransactionStateName,
   TransactionStep,
+  UnitStats,
   UnitTally,
   UpdateOptions,
   ValueIn,
   ValueOut,
   VersionedValue,
   ViewCodecs,
+  ViewRange,
   WatchedState,
   WatchOptions,
+  WriteStats,
   WriteTally,
   WriteTime,
 } from "./client.d.ts";
-
-export interface Locks {
-  waiting(): readonly ResolvingLock[];
-  endOf(txn: {
-    readonly startTs: Timestamp;
-    readonly primary: KeyInput;
-  }, options?: CallOptions): Promise<WriteFate>;
-  resolve(locks: Iterable<LockInfo>, options?: ResolveLocksOptions): Promise<ResolvedLocks>;
-  scan(range: RangeInput, options?: ScanLocksOptions): AsyncGenerator<LockInfo, void, undefined>;
-}
-export interface PipelinedOptions {
-  readonly flushBytes?: number | undefined;
-  readonly flushConcurrency?: number | undefined;
-  readonly resolveConcurrency?: number | undefined;
-  readonly writeThrottleRatio?: number | undefined;
-}

@@ -16,7 +16,7 @@ export interface ReplayFixture extends AsyncDisposable {
 }
 
 /** The releases in which record.ts was run. */
-export const RELEASES = ["954aacd", "f15b5da"] as const;
+export const RELEASES = ["954aacd", "f15b5da", "506cc425"] as const;
 type Release = (typeof RELEASES)[number];
 
 /** The path of a recorded file. */
