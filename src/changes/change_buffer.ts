@@ -25,6 +25,8 @@ interface ResolvedBatch {
   txns: CommittedRows[];
   /** Whether the transactions are on disk, and are loaded into `txns` on demand. */
   readonly isSpilled: boolean;
+  /** Whether a `resolved` item follows the transactions. */
+  isAnnounced: boolean;
 }
 
 /** Sorts one reader's changes by commitTs, and emits them once the resolved timestamp reaches them. */
@@ -40,7 +42,7 @@ export class ChangeBuffer {
     this.#spilled = options.createSpillFile && new SpilledChanges(options.createSpillFile);
   }
 
-  /** Whether {@linkcode poll} would return an item. */
+  /** Whether {@linkcode poll} has not reached the resolved timestamp. */
   get hasReady(): boolean {
     return this.#ready.length > 0;
   }
@@ -78,36 +80,41 @@ export class ChangeBuffer {
    * Advances the resolved timestamp, making the changes up to `ts` ready to emit. All of them must have been
    * added.
    */
-  resolve(ts: bigint): void {
+  resolve(ts: bigint, { isAnnounced }: { readonly isAnnounced: boolean }): void {
     const isSpilled = this.#spilled?.isEmpty === false;
     if (isSpilled) this.#spilled?.write(this.#pending.takeAll());
     const txns = this.#accountAndReverse(this.#pending.takeUpTo(ts, this.#options.startPosition));
     const lastBatch = this.#ready.at(-1);
-    if (lastBatch !== undefined && txns.length === 0 && !isSpilled) lastBatch.ts = ts;
-    else this.#ready.push({ ts, txns, isSpilled });
+    if (txns.length > 0 || isSpilled || (lastBatch === undefined && isAnnounced)) {
+      this.#ready.push({ ts, txns, isSpilled, isAnnounced });
+    } else if (lastBatch !== undefined && isAnnounced) Object.assign(lastBatch, { ts, isAnnounced });
   }
 
   poll(): FeedItem | undefined {
-    const [batch] = this.#ready;
-    if (batch === undefined) return undefined;
-    while (batch.isSpilled && batch.txns.length === 0) {
-      const rows = this.#spilled?.takeOldest(batch.ts, { isPartial: this.#options.splitsTransactions }) ?? [];
-      if (rows.length === 0) break;
-      batch.txns = this.#accountAndReverse(transactionsAfter(rows, this.#options.startPosition));
-    }
-    const txn = batch.txns.pop();
-    if (txn === undefined) {
+    for (let batch = this.#ready[0]; batch !== undefined; batch = this.#ready[0]) {
+      const txn = this.#takeOldest(batch);
+      if (txn !== undefined) return { kind: "transaction", txn };
       this.#ready.shift();
-      return { kind: "resolved", ts: batch.ts };
+      if (batch.isAnnounced) return { kind: "resolved", ts: batch.ts };
     }
-    this.#readyBytes -= txn.bytes;
-    return { kind: "transaction", txn };
+    return undefined;
   }
 
   close(): void {
     this.#ready.length = 0;
     this.#pending.dropAfter(0n);
     this.#spilled?.close();
+  }
+
+  #takeOldest(batch: ResolvedBatch): CommittedRows | undefined {
+    while (batch.isSpilled && batch.txns.length === 0) {
+      const rows = this.#spilled?.takeOldest(batch.ts, { isPartial: this.#options.splitsTransactions }) ?? [];
+      if (rows.length === 0) break;
+      batch.txns = this.#accountAndReverse(transactionsAfter(rows, this.#options.startPosition));
+    }
+    const txn = batch.txns.pop();
+    this.#readyBytes -= txn?.bytes ?? 0;
+    return txn;
   }
 
   #accountAndReverse(txns: CommittedRows[]): CommittedRows[] {

@@ -12,8 +12,8 @@
 //   change_buffer.ts   sorts and deduplicates the changes, and groups them into transactions
 //   reader.ts          adds cursors, and holds a GC barrier at the reader's position
 //
-// A span goes from `idle` through `locating` to `active`. A region error or timeout returns it to `idle`, and
-// it resubscribes from its own resolved timestamp after a backoff. It is `parked` while the buffer is full.
+// A span goes from `idle` through `locating` to `active`. After a region error or timeout and a `backoff`, it
+// resubscribes from its own resolved timestamp. It is `parked` while the buffer is full.
 // The feed as a whole is `running`, `paused` for a slow reader, or `abandoned` in favor of polling.
 //
 // Invariants:
@@ -47,6 +47,7 @@ import {
 import { type FeedHub, getOrCreateHub } from "./feed_hub.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { Frontier, type KeySpan } from "./frontier.ts";
+import { RESOLVE_LOCKS_AFTER_MS } from "./region_feed.ts";
 import type { RowChange } from "./row_matcher.ts";
 
 export interface FeedOptions extends BufferOptions {
@@ -83,7 +84,8 @@ export class ChangeFeed {
   readonly #scanningSpans = new Set<KeySpan>();
   #wake: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
-  #retryTimer: Timer | undefined;
+  /** The last `resolved` item: its timestamp, its time, and the timestamp of the fastest span at that time. */
+  #announced: { readonly ts: bigint; readonly at: number; readonly maxTs: bigint };
   #progressTimer: Timer | undefined;
   #isAdvanceQueued = false;
   /** An incremental scan has finished since the GC safe point was last checked. */
@@ -101,6 +103,7 @@ export class ChangeFeed {
       ? startPosition.commitTs
       : startPosition.commitTs - 1n;
     this.#frontier = new Frontier(ranges, this.#resolvedTs);
+    this.#announced = { ts: this.#resolvedTs, at: this.#now, maxTs: 0n };
     this.#requestId = deps.streams.nextRequestId();
     this.#stopListening = onAborted(closing, () => this.close(closing.reason));
     this.#scheduleProgressCheck();
@@ -125,9 +128,9 @@ export class ChangeFeed {
     for (;;) {
       if (this.#failure !== undefined) throw this.#failure.error;
       const item = this.#buffer.poll();
+      this.#resumeIfDrained();
       if (item !== undefined || this.#needsPoll) {
         this.#needsPoll = false;
-        this.#resumeIfDrained();
         return item;
       }
       await new Promise<void>((resolve) => this.#wake = resolve);
@@ -147,7 +150,6 @@ export class ChangeFeed {
     this.#failure = { error: reason };
     this.#abortController.abort(reason);
     this.#stopListening();
-    this.#retryTimer?.cancel();
     this.#progressTimer?.cancel();
     for (const span of this.#frontier.all()) this.#unsubscribe(span);
     this.#buffer.close();
@@ -165,32 +167,30 @@ export class ChangeFeed {
   }
 
   /** Subscribes idle spans, a few at a time: incremental scans dominate memory use in TiKV and the client. */
-  #subscribeIdleSpans(now: number = this.#now): void {
-    if (this.#failure !== undefined) return;
-    this.#retryTimer?.cancel();
-    this.#retryTimer = undefined;
+  #subscribeIdleSpans(): void {
     const limit = this.#buffer.usageRatio > 1 / 2 ? 1 : MAX_SCANS;
-    let nextRetryAt = Infinity;
-    for (const span of this.#frontier.all()) {
-      if (span.state !== "idle") continue;
-      if (span.retryAt > now) nextRetryAt = Math.min(nextRetryAt, span.retryAt);
-      else if (this.#scanningSpans.size < limit) void this.#subscribe(span);
+    while (this.#failure === undefined && this.#scanningSpans.size < limit) {
+      const span = this.#frontier.takeIdle();
+      if (span === undefined) return;
+      void this.#subscribe(span);
     }
-    if (nextRetryAt === Infinity) return;
-    this.#retryTimer = this.#hub.timers.scheduleAt(
-      nextRetryAt,
-      () => this.#subscribeIdleSpans(Math.max(nextRetryAt, this.#now)),
-    );
   }
 
   async #subscribe(span: KeySpan): Promise<void> {
     span.state = "locating";
+    span.advancedAt = Math.min(span.advancedAt, this.#now);
     this.#scanningSpans.add(span);
     try {
-      const { regions } = this.#deps;
       const { signal } = this.#abortController;
-      const region = regions.peek(span.start) ??
-        await regions.locate(span.start, feedOperation(this.#deps, signal));
+      const { isRemainder } = span;
+      span.isRemainder = false;
+      const { regions } = this.#deps;
+      let region = regions.peek(span.start);
+      if (region === undefined) {
+        const operation = feedOperation(this.#deps, signal);
+        if (isRemainder) await regions.loadPage(span, operation);
+        region = await regions.locate(span.start, operation);
+      }
       span.region = region;
       await this.#hub.assertApiVersion(region, span, signal);
       this.#checkStoreVersion(region);
@@ -236,7 +236,7 @@ export class ChangeFeed {
       onResolvedTs: (resolvedTs) => {
         const ts = this.#deps.keys.mode === "raw" ? resolvedTs - RAW_LAG : resolvedTs;
         if (ts <= span.ts) return;
-        span.ts = ts;
+        this.#frontier.setTs(span, ts);
         span.advancedAt = this.#now;
         span.lastError = undefined;
         span.failures = 0;
@@ -284,10 +284,14 @@ export class ChangeFeed {
   #scheduleRetry(span: KeySpan, cause: string, minWaitMs: number = 0): void {
     const stepMs = Math.min(MIN_BACKOFF_MS * 2 ** span.failures, MAX_BACKOFF_MS) / 2;
     this.#unsubscribe(span);
-    span.state = "idle";
+    span.state = "backoff";
     span.lastError = cause;
     span.failures++;
-    span.retryAt = this.#hub.timers.nextTick(stepMs, Math.max(stepMs, minWaitMs));
+    const { timers } = this.#hub;
+    span.retryTimer = timers.scheduleAt(timers.nextTick(stepMs, Math.max(stepMs, minWaitMs)), () => {
+      this.#frontier.setIdle(span);
+      this.#subscribeIdleSpans();
+    });
     this.#subscribeIdleSpans();
   }
 
@@ -298,6 +302,7 @@ export class ChangeFeed {
 
   #unsubscribe(span: KeySpan): void {
     this.#scanningSpans.delete(span);
+    span.retryTimer?.cancel();
     span.subscription?.cancel();
     span.subscription = undefined;
   }
@@ -354,8 +359,19 @@ export class ChangeFeed {
     if (minTs <= this.#resolvedTs) return;
     this.#resolvedTs = minTs;
     if (this.#state === "running" && this.#buffer.hasBacklog) this.#suspend("paused");
+    this.#release();
+  }
+
+  /**
+   * Makes the resolved changes available. The stores report at different times, so a `resolved` item follows only
+   * once all of them have reported again, or after a second.
+   */
+  #release(): void {
+    const [ts, at] = [this.#resolvedTs, this.#now];
+    const isAnnounced = ts > this.#announced.maxTs || at - this.#announced.at >= ANNOUNCE_INTERVAL_MS;
+    if (isAnnounced) this.#announced = { ts, at, maxTs: this.#frontier.maxTs };
     try {
-      this.#buffer.resolve(minTs);
+      this.#buffer.resolve(ts, { isAnnounced });
     } catch (error) {
       return this.close(error);
     }
@@ -386,7 +402,7 @@ export class ChangeFeed {
 
   #parkAtCutoff(span: KeySpan): void {
     if (this.#cutoffTs === undefined || span.ts < this.#cutoffTs) return;
-    span.ts = this.#cutoffTs;
+    this.#frontier.setTs(span, this.#cutoffTs);
     if (span.state !== "locating") this.#park(span);
   }
 
@@ -407,8 +423,8 @@ export class ChangeFeed {
     this.#state = "running";
     this.#cutoffTs = undefined;
     for (const span of this.#frontier.all()) {
-      if (span.state === "parked") span.state = "idle";
-      span.advancedAt = this.#now;
+      if (span.state === "parked") this.#frontier.setIdle(span);
+      span.advancedAt = span.state === "idle" ? Infinity : this.#now;
     }
     this.#subscribeIdleSpans();
   }
@@ -424,11 +440,15 @@ export class ChangeFeed {
 
   #checkProgress(): void {
     const now = this.#now;
+    const { ts: announcedTs, at: announcedAt } = this.#announced;
+    if (announcedTs < this.#resolvedTs && now - announcedAt > 2 * ANNOUNCE_INTERVAL_MS) this.#release();
     const blockedSpans = this.#frontier.all().filter(({ state, advancedAt }) =>
       state !== "parked" && now - advancedAt >= RESOLVE_LOCKS_AFTER_MS
     );
     // TiKV does not resolve the locks of crashed clients, and they block the resolved timestamp.
-    for (const { subscription } of blockedSpans) subscription?.resolveBlockingLocks();
+    for (const { subscription, lastError } of blockedSpans) {
+      subscription?.resolveBlockingLocks({ hasFailed: lastError !== undefined });
+    }
     const { minTs } = this.#frontier;
     const stalledSpans = blockedSpans.filter(({ ts, advancedAt }) =>
       ts === minTs && now - advancedAt >= STALL_WARNING_MS
@@ -461,7 +481,7 @@ function reportStall(deps: FeedDependencies, slowestSpans: readonly KeySpan[]): 
     );
   }
   getOrCreateHub(deps).warn(
-    location,
+    `store ${region?.leader.storeId}`,
     `Change feed stalled at ${location} (lag ${Math.round(lagMs / 1_000)} s): ${causes.join("; ")}`,
   );
 }
@@ -474,7 +494,6 @@ const RAW_LAG = timestampOf(3_000);
 const MIN_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 2_000;
 const PROGRESS_CHECK_MS = 1_000;
-/** TiCDC's delay before it resolves locks (`subscription_client.go`). */
-const RESOLVE_LOCKS_AFTER_MS = 4_000;
+const ANNOUNCE_INTERVAL_MS = 1_000;
 const STALL_WARNING_MS = 10_000;
 const MAX_TIMEOUT_DOUBLINGS = 6;

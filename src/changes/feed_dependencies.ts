@@ -12,7 +12,7 @@ import type { FeedStreams } from "./feed_streams.ts";
 export interface FeedDependencies {
   readonly session: TxnSession;
   readonly streams: FeedStreams;
-  readonly regions: Pick<RegionCache, "peek" | "locate" | "invalidate" | "updateLeader">;
+  readonly regions: Pick<RegionCache, "peek" | "loadPage" | "locate" | "invalidate" | "updateLeader">;
   readonly stores: Pick<StoreCache, "onSendFailure">;
   readonly locks: LockResolver;
   readonly keys: ApiKeyCodec;

@@ -89,6 +89,8 @@ class FeedStream {
   readonly #onEnd: () => void;
   /** Keyed by request ID and region ID. */
   readonly #registrations = new Map<string, StreamRegistration>();
+  /** The number of registrations that have a listener. */
+  #listenerCount = 0;
   #idleTimer: Timer | undefined;
 
   constructor(options: FeedStreamsOptions, address: string, onEnd: () => void) {
@@ -119,6 +121,7 @@ class FeedStream {
     const { regionId, version, confVer, range, checkpointTs, isRaw } = request;
     const registration: StreamRegistration = { requestId, regionId, listener };
     this.#registrations.set(registrationKey(requestId, regionId), registration);
+    this.#listenerCount++;
     this.#idleTimer?.cancel();
     this.#idleTimer = undefined;
     this.#send({
@@ -134,8 +137,7 @@ class FeedStream {
       request: { case: "register", value: create(compact.cdcpb_ChangeDataRequest_Register) },
     });
     return () => {
-      if (registration.listener === undefined) return;
-      registration.listener = undefined;
+      if (this.#takeListener(registration) === undefined) return;
       this.#send({
         requestId,
         regionId,
@@ -159,9 +161,8 @@ class FeedStream {
       const registration = this.#registrations.get(registrationKey(requestId, regionId));
       if (event.case === "entries") registration?.listener?.onRows(event.value.entries);
       if (event.case !== "error" || registration === undefined) continue;
+      const listener = this.#takeListener(registration);
       this.#remove(registration);
-      const { listener } = registration;
-      registration.listener = undefined;
       listener?.onError(event.value);
     }
     if (resolvedTs === undefined) return;
@@ -176,11 +177,14 @@ class FeedStream {
     this.#onEnd();
     const registrations = [...this.#registrations.values()];
     this.#registrations.clear();
-    for (const registration of registrations) {
-      const { listener } = registration;
-      registration.listener = undefined;
-      listener?.onStreamClosed(status);
-    }
+    for (const registration of registrations) this.#takeListener(registration)?.onStreamClosed(status);
+  }
+
+  #takeListener(registration: StreamRegistration): FeedListener | undefined {
+    const { listener } = registration;
+    registration.listener = undefined;
+    if (listener !== undefined) this.#listenerCount--;
+    return listener;
   }
 
   #remove({ requestId, regionId }: StreamRegistration): void {
@@ -190,7 +194,7 @@ class FeedStream {
 
   /** Closes an idle stream after a delay, because regions often resubscribe after an error. */
   #endIfIdle(): void {
-    for (const { listener } of this.#registrations.values()) if (listener !== undefined) return;
+    if (this.#listenerCount > 0) return;
     this.#idleTimer ??= this.#options.clock.timer(IDLE_TIMEOUT_MS, () => {
       this.#onEnd();
       this.#stream.cancel(undefined);

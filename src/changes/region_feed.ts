@@ -9,22 +9,16 @@ import type { Timer } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { Permit, Semaphore } from "../async/sync/semaphore.ts";
 import { compareBytes } from "../bytes/compare.ts";
-import { compareEnds, contains, covers, type KeyRange } from "../bytes/key_range.ts";
+import { compareEnds, covers, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import type { CachedStore } from "../region/cache/store.ts";
 import { MAX_TS, timestampOf } from "../types.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
-import { classifyFeedError, classifyStatus, type FeedFailure, messageOf, RAW_KEYS } from "./feed_error.ts";
+import { classifyFeedError, classifyStatus, type FeedFailure, messageOf } from "./feed_error.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RangeIndex } from "./range_index.ts";
+import { resolveRegionLocks } from "./region_locks.ts";
 import { type MemoryQuota, type RowChange, RowMatcher } from "./row_matcher.ts";
-import { Op } from "../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../async/operation/operation.ts";
-import { KeyMap } from "../bytes/key_map.ts";
-import { sendToKey } from "../plan/dispatch.ts";
-import * as COMMANDS from "../rpc/commands/descriptors.ts";
-import { scanLocksUntruncated } from "../txn/locks/lock_scan.ts";
-import { convertKeyError } from "../txn/locks/key_error.ts";
 
 /**
  * A subscriber to a subrange of a region. No callback runs during `subscribe()`, or after `onFailure` or
@@ -49,8 +43,11 @@ export interface Subscriber {
 
 export interface RegionSubscription {
   cancel(): void;
-  /** Clears locks that block the resolved timestamp, in the background. Rate-limited per region. */
-  resolveBlockingLocks(): void;
+  /**
+   * Clears locks in the background if the region's resolved timestamp is blocked. Rate-limited per region.
+   * `hasFailed` means that an earlier subscription ended before the subscriber advanced.
+   */
+  resolveBlockingLocks(options: { readonly hasFailed: boolean }): void;
   /**
    * Explains why the resolved timestamp is not advancing. `isTentative` is set if the cause may be in another
    * region.
@@ -71,6 +68,7 @@ export interface RegionFeedOptions {
 interface SubscriberState extends KeyRange {
   readonly subscriber: Subscriber;
   isInitialized: boolean;
+  hasResolvedTs: boolean;
 }
 
 interface Registration {
@@ -106,6 +104,8 @@ export class RegionFeed {
   #nextLockScanAt = -Infinity;
   /** The result of the last lock scan; cleared when the resolved timestamp advances. */
   #stallReason: string | undefined;
+  /** When the last lock scan that found no blocking lock began. */
+  #foundNoLockAt = -Infinity;
 
   constructor(deps: FeedDependencies, options: RegionFeedOptions) {
     this.#deps = deps;
@@ -115,7 +115,7 @@ export class RegionFeed {
 
   subscribe(subscriber: Subscriber): RegionSubscription {
     const { start, end } = this.#deps.keys.encodeRange(subscriber.range);
-    const member: SubscriberState = { start, end, subscriber, isInitialized: false };
+    const member: SubscriberState = { start, end, subscriber, isInitialized: false, hasResolvedTs: false };
     this.#members.add(member);
     this.#index.add(member);
     if (this.#liveRegistration === undefined) this.#start(member);
@@ -123,7 +123,12 @@ export class RegionFeed {
     this.#startBackfills();
     return {
       cancel: () => this.#remove([member]),
-      resolveBlockingLocks: () => void this.#resolveBlockingLocks(),
+      resolveBlockingLocks: ({ hasFailed }) => {
+        // A registration that the store resets often never gets old enough to count as blocked.
+        const isBlocked = this.#now - this.#advancedAt >= RESOLVE_LOCKS_AFTER_MS ||
+          (hasFailed && member.hasResolvedTs);
+        if (isBlocked) void this.#resolveBlockingLocks();
+      },
       diagnose: () => this.#diagnose(member),
     };
   }
@@ -280,8 +285,10 @@ export class RegionFeed {
       this.#stallReason = undefined;
     }
     const completeTs = ts < this.#minDroppedCommitTs ? ts : this.#minDroppedCommitTs - 1n;
-    for (const { isInitialized, subscriber } of this.#members) {
-      if (isInitialized) subscriber.onResolvedTs(completeTs);
+    for (const member of this.#members) {
+      if (!member.isInitialized) continue;
+      member.hasResolvedTs = true;
+      member.subscriber.onResolvedTs(completeTs);
     }
     // The resolved timestamp has passed the dropped transaction, so its locks are gone. Resubscribe: the new
     // scan returns it as committed rows, which need no matching.
@@ -351,14 +358,17 @@ export class RegionFeed {
         "scan locks",
       );
       const operation = feedOperation(this.#deps, this.#abortController.signal);
+      const startedAt = this.#now;
+      const onLocks = (): void => void (this.#stallReason ??= "the client is resolving its locks");
       const oldestLockTs = await resolveRegionLocks(
         this.#deps,
-        { range: region, prewrites: matcher.pending() },
+        { range: region, prewrites: matcher.pending(), onLocks },
         operation,
       );
       this.#stallReason = oldestLockTs <= this.#resolvedTs
         ? `transaction ${oldestLockTs} holds a lock in the region`
         : undefined;
+      if (this.#stallReason === undefined) this.#foundNoLockAt = startedAt;
     } catch (error) {
       this.#stallReason = `resolving its locks failed: ${messageOf(error)}`;
     } finally {
@@ -372,7 +382,9 @@ export class RegionFeed {
       this.#now - (this.#liveRegistration?.receivedAt ?? 0) > 2 * CHECK_INTERVAL_MS;
     if (!isInitialized) return { cause: "the incremental scan has not finished", isTentative: false };
     if (isUnresponsive) return { cause: "the store sends no resolved timestamps", isTentative: false };
-    return { cause: this.#stallReason ?? STALE_LOCK_MESSAGE, isTentative: this.#stallReason === undefined };
+    if (this.#stallReason !== undefined) return { cause: this.#stallReason, isTentative: false };
+    const isScanned = this.#foundNoLockAt >= this.#advancedAt;
+    return { cause: isScanned ? STALE_LOCK_MESSAGE : "the client is scanning its locks", isTentative: true };
   }
 }
 
@@ -386,63 +398,6 @@ function copyChange(change: RowChange): RowChange {
   };
 }
 
-export interface StalledRegion {
-  readonly range: KeyRange;
-  /** Prewrites for which the feed has seen neither a commit nor a rollback. */
-  readonly prewrites: Iterable<Pick<RowChange, "key" | "startTs">>;
-}
-
-/**
- * Resolves the locks of finished or expired transactions, and clears stale entries from the store's lock tracker.
- * Returns the start timestamp of the oldest write lock found, or `MAX_TS`.
- */
-async function resolveRegionLocks(
-  { session, locks, keys }: FeedDependencies,
-  { range, prewrites }: StalledRegion,
-  operation: Operation,
-): Promise<bigint> {
-  const { routing, settings: { revealKeys } } = session;
-  const staleLocks = new KeyMap<bigint[]>();
-  for (const prewrite of prewrites) {
-    const key = keys.decodeKey(prewrite.key);
-    staleLocks.set(key, [...staleLocks.get(key) ?? [], prewrite.startTs]);
-  }
-  const maxTs = await session.oracle.timestamp(operation);
-  let oldestLockTs: bigint = MAX_TS;
-  let remainingRange: KeyRange | undefined = range;
-  while (remainingRange !== undefined) {
-    const page: Awaited<ReturnType<typeof scanLocksUntruncated>> = await scanLocksUntruncated(
-      { routing, locks },
-      { range: remainingRange, maxTs },
-      operation,
-    );
-    for (const { key, lockType, lockVersion } of page.locks) {
-      staleLocks.delete(key);
-      if ((lockType === Op.Put || lockType === Op.Del) && lockVersion < oldestLockTs) {
-        oldestLockTs = lockVersion;
-      }
-    }
-    if (page.locks.length > 0) await locks.resolveForWrite(page.locks, { startTs: 0n }, operation);
-    remainingRange = page.rest;
-  }
-  // TiKV's lock tracker drops a lock only when it observes a write record (`pop_lock` in `delegate.rs`). A
-  // range deletion writes no such record, nor does an unprotected rollback that overlaps a commit.
-  // CheckSecondaryLocks writes the missing rollback record, and changes nothing if the key is still
-  // prewritten or has been committed.
-  for (const [key, startTimestamps] of staleLocks) {
-    // In API V1 the tracker also misses commits of `r` keys, which it treats as raw data. A rollback record
-    // at an unused timestamp does not decode as raw data, so the store resets the region's feeds and their
-    // tracker.
-    const isTreatedAsRaw = keys.apiVersion !== "v2" && contains(RAW_KEYS, key);
-    for (const startVersion of isTreatedAsRaw ? [maxTs] : startTimestamps) {
-      const request = routing.sender.request(COMMANDS.KvCheckSecondaryLocks, { keys: [key], startVersion });
-      const { error } = await sendToKey(routing, key, { request, operation });
-      if (error !== undefined) throw convertKeyError(error, { method: "KvCheckSecondaryLocks", revealKeys });
-    }
-  }
-  return oldestLockTs;
-}
-
 const STALE_LOCK_MESSAGE = "no lock blocks its resolved timestamp, so TiKV may be tracking a stale lock; " +
   "a split or leader transfer clears it";
 /** A checkpoint whose scan returns locks only. It does not filter live rows. */
@@ -454,6 +409,8 @@ const LOCKS_ONLY_CHECKPOINT = 2n ** 63n - 1n;
 const MAX_BACKFILLS = 4;
 const MAX_CHECKPOINT_DISTANCE = timestampOf(10_000);
 const CHECK_INTERVAL_MS = 2_000;
+/** TiCDC's delay before it resolves locks (`subscription_client.go`). */
+export const RESOLVE_LOCKS_AFTER_MS = 4_000;
 const LOCK_SCAN_INTERVAL_MS = 4_000;
 /** Stores send resolved timestamps every second, but a scan may queue for longer. */
 const IDLE_TIMEOUT_MS = 15_000;

@@ -138,6 +138,10 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   #remainingRange: KeyRange | undefined;
   #remainingLimit: number;
   #pendingRead: Promise<unknown> | undefined;
+  /** Whether the next page starts in another region than the last one. */
+  #isAtBoundary = false;
+  /** The end of the last page of regions that a reverse scan has loaded. */
+  #loadedEnd: Uint8Array | undefined;
   #isReading = false;
   #isClosed = false;
 
@@ -199,6 +203,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   /** Loads the next page of `remainingRange`, retrying until the deadline. */
   async #read(remainingRange: KeyRange, operation: Operation): Promise<readonly E[]> {
     const { regions } = this.#context;
+    if (this.#isAtBoundary) await this.#loadRegions(remainingRange, operation);
     for (;;) {
       operation.deadline.throwIfExpired("scan");
       const region = this.#isReverse
@@ -223,12 +228,27 @@ class PageReader<E extends PageEntry> implements Pages<E> {
     }
   }
 
+  /**
+   * Loads a page of regions if the next one is not cached. PD lists regions only in ascending order, so a reverse
+   * scan loads pages from the far end of its range, one per miss, until it meets them.
+   */
+  async #loadRegions({ start, end }: KeyRange, operation: Operation): Promise<void> {
+    const { regions } = this.#context;
+    if (!this.#isReverse) {
+      if (regions.peek(start) === undefined) await regions.loadPage({ start, end }, operation);
+    } else if (regions.peekByEnd(end) === undefined && compareEnds(this.#loadedEnd ?? end, end) <= 0) {
+      const page = { start: this.#loadedEnd ?? start, end };
+      if (!isEmptyRange(page)) this.#loadedEnd = await regions.loadPage(page, operation) ?? this.#loadedEnd;
+    }
+  }
+
   /** Advances the scan position past a page that was read from `range`. */
   #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, remainingRange: KeyRange): readonly E[] {
     this.#remainingLimit -= entries.length;
     if (this.#remainingLimit <= 0) return entries;
     this.#pageSize.record(entries);
     const isReverse = this.#isReverse;
+    this.#isAtBoundary = lastKey === undefined;
     this.#remainingRange = lastKey === undefined
       ? rangeAfterRegion(range, remainingRange, isReverse)
       : rangeAfterKey(lastKey, remainingRange, isReverse);

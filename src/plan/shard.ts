@@ -11,6 +11,10 @@ import { TimeSlicer } from "../async/time/time_slice.ts";
 export interface RegionSource {
   /** Returns the key's region if it is cached. */
   peek(key: Uint8Array): Region | undefined;
+  /** Like `peek()`, for an exclusive end key. */
+  peekByEnd(key: Uint8Array): Region | undefined;
+  /** Tries to cache a page of the range's regions, from its start. Returns the end of the page. */
+  loadPage(range: KeyRange, operation: Operation): Promise<Uint8Array | undefined>;
   locate(key: Uint8Array, operation: Operation): Promise<Region>;
   /**
    * Returns the region that contains the keys just before an exclusive end key; an empty key selects the last

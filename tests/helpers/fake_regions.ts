@@ -57,6 +57,14 @@ export class FakeRegions implements RegionSource, RequestSender {
     return undefined;
   }
 
+  peekByEnd(): undefined {
+    return undefined;
+  }
+
+  loadPage(): Promise<undefined> {
+    return Promise.resolve(undefined);
+  }
+
   locate(key: Uint8Array): Promise<Region> {
     return Promise.resolve(this.#find((region) => contains(region, key)));
   }

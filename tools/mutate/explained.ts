@@ -111,7 +111,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "both values are below every real startTs",
-    file: "src/changes/region_feed.ts",
+    file: "src/changes/region_locks.ts",
     code: "if (page.locks.length > 0) await locks.resolveForWrite(page.locks, { startTs: 0n }, operation);",
     change: "0n → 1n",
   },

@@ -33,6 +33,7 @@ export class RegionCache {
   readonly #cached: CachedRegions;
   readonly #loads = new SingleFlight<string, Region>();
   readonly #scans = new SingleFlight<string, boolean>();
+  readonly #pages = new SingleFlight<string, Uint8Array | undefined>();
   readonly #batch = new MissBatch((keys) => this.#loadKeys(keys));
   /** Regions that recently got EpochNotMatch, by ID. */
   readonly #staleEpochs = new Map<bigint, Region>();
@@ -113,6 +114,26 @@ export class RegionCache {
       cursor = region.end;
     }
     return regions;
+  }
+
+  /**
+   * Loads the first page of a range's uncached regions, and returns the end of the last one. Best effort: returns
+   * undefined after an error, which a later lookup reports if it persists.
+   */
+  async loadPage(range: KeyRange, operation: Operation): Promise<Uint8Array | undefined> {
+    const gaps = this.#cached.gaps(range, SCAN_LIMIT);
+    if (gaps.length === 0) return undefined;
+    const load = {
+      deadline: operation.deadline,
+      action: "load regions",
+      run: async (signal: AbortSignal) => {
+        const { regions } = await this.#loader.byRanges(gaps, SCAN_LIMIT, { signal, leaderOnly: false });
+        for (const region of regions) this.#cached.insert(region);
+        return regions.at(-1)?.end;
+      },
+    };
+    const name = `${hex(range.start)}:${hex(range.end)}`;
+    return await operation.during("region", () => this.#pages.run(name, load)).catch(() => undefined);
   }
 
   /** Groups keys by region. Each index appears in exactly one group, in input order. */

@@ -17,6 +17,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
 import { changesUpTo, leaveStaleLock, openFeed, startIterator } from "../../helpers/feeds.ts";
+import { leaveLock } from "../../helpers/orphan_locks.ts";
 
 interface Fixture {
   readonly cluster: Playground;
@@ -270,6 +271,10 @@ const STALLS: readonly (readonly [RegExp, (fixture: Fixture) => unknown])[] = [
       txn.put("b", "1");
       await sleep(14_000);
     }, { pipelined: { flushBytes: 1 }, timeoutMs: 60_000 })],
+  [/the client is resolving its locks/, async ({ cluster }) => {
+    await leaveLock(cluster, ["0", "a"]);
+    cluster.faults.add({ method: ["KvCheckTxnStatus", "KvResolveLock"] }, fault.delay(8_000));
+  }],
   [/pd\.split/, async ({ cluster, put, sleep }) => {
     cluster.setFeedFaults({ scanMs: 1_000 });
     for (let i = 0; i < 28; i++) await Promise.all([put("room", "1"), sleep(500)]);

@@ -171,10 +171,10 @@ test("the frontier follows region boundaries without gaps, and a merge takes the
   frontier.alignToRegion(first, range("", "e"));
   frontier.alignToRegion(last, range("p", "t"));
   assert.equal(formatFrontier(frontier), "a-e:5 e-m:5 p-t:5 t-:5");
-  first.ts = 9n;
+  frontier.setTs(first, 9n);
   const second = frontier.all()[1];
   assert.ok(second !== undefined);
-  second.ts = 7n;
+  frontier.setTs(second, 7n);
   assert.equal(frontier.minTs, 5n);
   frontier.alignToRegion(first, range("", "h"));
   assert.equal(formatFrontier(frontier), "a-h:7 h-m:7 p-t:5 t-:5");
