@@ -159,7 +159,8 @@ export class TikvError<K extends ErrorKind = ErrorKind> extends Error {
     if (BRAND in value) return true;
     const { kind, retry, context } = value as Partial<TikvError>;
     return value instanceof Error && typeof kind === "string" && typeof retry === "string" &&
-      RETRY_SCOPE_BY_KIND[kind] === retry && typeof context === "object";
+      Object.hasOwn(RETRY_SCOPE_BY_KIND, kind) && [RETRY_SCOPE_BY_KIND[kind], "never"].includes(retry) &&
+      typeof context === "object";
   }
 }
 

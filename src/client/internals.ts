@@ -17,6 +17,8 @@ export interface ClientInternals {
   readonly draining?: WriteQueueClient | undefined;
   /** The change feed of transactional data, for readers that can fall back to polling. */
   readonly feeds?: (() => Promise<FeedOpener>) | undefined;
+  /** Aborted when the client has closed, with a `closed` error as the reason. */
+  readonly closing?: AbortSignal | undefined;
   /** Reports a background failure to the client's `logger` and `observe`. Never throws. */
   warn(message: string, cause?: unknown): void;
   /**
@@ -36,6 +38,7 @@ export function createInternals(layers: CoreLayers, feeds: ClientInternals["feed
   return {
     environment,
     feeds,
+    closing: layers.closing,
     draining: {
       transaction: (body, options) => {
         const txn = layers.txn();

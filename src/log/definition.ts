@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { concatBytes, EMPTY } from "../bytes/concat.ts";
+import { hex } from "../bytes/hex.ts";
 import { describeType, type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { LazyIterator } from "../changes/lazy_iterator.ts";
 import { getInternals } from "../client/internals.ts";
@@ -9,12 +10,15 @@ import { type ByteKeys, ROOT_CODEC, subCodec } from "../codec/coding.ts";
 import { checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { anySignal } from "../observe/lifecycle.ts";
+import type { Timestamp } from "../types.ts";
+import { LogFollower } from "./follower.ts";
 import { type LogLayout, POSITION_OPTION } from "./layout.ts";
-import { followLog, readLog, type StoredLog, trimLog } from "./reader.ts";
+import { readHandover, readLog, type StoredLog, trimLog } from "./reader.ts";
 import type {
   Log,
   LogClient,
   LogFollowOptions,
+  LogHandoverOptions,
   LogOptions,
   LogReadOptions,
   LogTrimOptions,
@@ -37,7 +41,8 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
     if (typeof client?.snapshot !== "function") {
       throw new TypeError(`Cannot use ${describeType(client)} to read or trim a log: expected a client`);
     }
-    return { client, layout, prefix: concatBytes(within, layout.codec.prefix) };
+    const prefix = concatBytes(within, layout.codec.prefix);
+    return { client, layout, prefix, id: hex(prefix) };
   };
   return {
     in: (txn) => writers.bind(txn),
@@ -55,11 +60,19 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
             guard,
             (closeSignal) =>
               Promise.resolve(
-                followLog(log, { after, pollMs, signal: anySignal(signal, closeSignal) ?? closeSignal }),
+                new LogFollower(log, {
+                  after,
+                  pollMs,
+                  signal: anySignal(signal, closeSignal) ?? closeSignal,
+                }),
               ),
             (entry) => entry,
           ),
       };
+    },
+    async handover(client, options): ReturnType<Log<V>["handover"]> {
+      const { within, ...request } = HANDOVER_SCHEMA.ofCall(options);
+      return await readHandover(resolveLog(client, within), request);
     },
     async trim(client, options): Promise<number> {
       const { within, ...request } = TRIM_SCHEMA.ofCall(options);
@@ -85,11 +98,16 @@ const START_FIELDS = { within: KEY_OPTION.default(EMPTY), after: POSITION_OPTION
 const READ_SCHEMA = schema.call<LogReadOptions, StartOptions>({
   ...START_FIELDS,
   limit: schema.integer(1).default(1_000),
+  reverse: schema.boolean.default(false),
 });
 const FOLLOW_SCHEMA = schema.object<LogFollowOptions, StartOptions>({
   ...START_FIELDS,
   pollMs: schema.duration.default(250),
   signal: schema.signal,
+});
+const HANDOVER_SCHEMA = schema.call<LogHandoverOptions, { within: Uint8Array; since: Timestamp }>({
+  within: START_FIELDS.within,
+  since: schema.timestamp.required(),
 });
 const TRIM_SCHEMA = schema.call<LogTrimOptions, { within: Uint8Array; through: string }>({
   within: START_FIELDS.within,

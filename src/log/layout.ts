@@ -7,7 +7,7 @@ import type { Codec } from "../codec/codec.ts";
 import type { ByteKeys, EntryCodec, ValueIn, ValueOut } from "../codec/coding.ts";
 import * as schema from "../config/schema.ts";
 import { TikvError } from "../errors.ts";
-import type { Entry, Timestamp } from "../types.ts";
+import { type Entry, physicalMsOf, type Timestamp } from "../types.ts";
 
 export interface LogLayout<V extends Codec<unknown>> {
   /** Holds the log's prefix and value codec. */
@@ -41,6 +41,15 @@ export function lastPositionAt(ts: bigint): string {
 export function timestampAt(position: string): Timestamp {
   return BigInt(`0x${position.slice(0, 16)}`) as Timestamp;
 }
+
+/** Returns 0 if a snapshot at `ts` may read the position. */
+export function msUntilReadable(position: string, ts: Timestamp): number {
+  const deadlineTs = timestampAt(position);
+  return deadlineTs <= ts ? 0 : physicalMsOf(deadlineTs) - physicalMsOf(ts) + 1;
+}
+
+/** The steps in which PD advances the physical time (`defaultTSOUpdatePhysicalInterval`). */
+export const TSO_STEP_MS = 50;
 
 export function encodeHeader(windowMs: number): Uint8Array {
   const header = Uint8Array.of(VERSION, 0, 0, 0, 0);

@@ -37,11 +37,14 @@
  */
 
 export { defineLog } from "./definition.ts";
+export { LogDecodeError, LogTrimmedError } from "./errors.ts";
 export type {
   Log,
   LogClient,
   LogEntry,
   LogFollowOptions,
+  LogHandover,
+  LogHandoverOptions,
   LogOptions,
   LogReadOptions,
   LogTrimOptions,

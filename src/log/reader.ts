@@ -1,84 +1,91 @@
 // SPDX-License-Identifier: Apache-2.0
-// An entry's key starts with the maximum commit timestamp of its transaction (see `versionstampWrites()`). No
-// entry with a position up to a snapshot's timestamp can therefore commit after that snapshot.
 
 import { Sleeper } from "../async/time/sleeper.ts";
 import { concatBytes } from "../bytes/concat.ts";
-import { hex, parseHex } from "../bytes/hex.ts";
 import { attachToJson } from "../bytes/json_form.ts";
-import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
-import type { ItemSource } from "../changes/lazy_iterator.ts";
 import { getInternals } from "../client/internals.ts";
-import { retryWithBackoff } from "../client/retrying.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ValueOut } from "../codec/coding.ts";
-import { SnapshotTooOldError } from "../errors.ts";
-import type { Reader } from "../txn/snapshot/reader.ts";
-import type { CallOptions, Entry } from "../types.ts";
+import { anySignal } from "../observe/lifecycle.ts";
+import type { CallOptions, Entry, Timestamp } from "../types.ts";
+import { LogDecodeError } from "./errors.ts";
 import {
   decodeEntry,
   ENTRY_PREFIX,
-  FIRST_POSITION,
+  LAST_POSITION,
   lastPositionAt,
   type LogLayout,
+  msUntilReadable,
   timestampAt,
   TRIM_MARKER_KEY,
+  TSO_STEP_MS,
 } from "./layout.ts";
-import type { LogClient, LogEntry } from "./types.ts";
+import {
+  assertNotTrimmed,
+  type LogLocation,
+  PAGE_ENTRIES,
+  type PageRequest,
+  positionOf,
+  positionRange,
+  readPage,
+  readTrimMarker,
+} from "./page.ts";
+import type { LogEntry, LogHandover } from "./types.ts";
 
 /** A log bound to a client. */
-export interface StoredLog<V extends Codec<unknown>> {
-  readonly client: LogClient;
+export interface StoredLog<V extends Codec<unknown>> extends LogLocation {
   readonly layout: LogLayout<V>;
-  /** Includes the prefix of the view. */
-  readonly prefix: Uint8Array;
-}
-
-export interface LogPageRequest extends CallOptions {
-  readonly after: string | undefined;
-  readonly limit: number;
 }
 
 export async function readLog<V extends Codec<unknown>>(
   log: StoredLog<V>,
-  request: LogPageRequest,
+  { signal, timeoutMs, ...request }: CallOptions & Omit<PageRequest, "prefix">,
 ): Promise<LogEntry<ValueOut<V>>[]> {
-  const { rows, trimPosition } = await readPage(log, request);
-  assertNotTrimmed(request.after, trimPosition);
-  return rows.map((row) => toLogEntry(log, row));
+  const page = await readPage(await log.client.snapshot({ signal, timeoutMs }), {
+    ...request,
+    prefix: log.prefix,
+  });
+  assertNotTrimmed(request.after, page);
+  const entries: LogEntry<ValueOut<V>>[] = [];
+  try {
+    for (const row of page.rows) entries.push(toLogEntry(log, row));
+  } catch (error) {
+    // The next forward read starts at this entry, and throws.
+    if (entries.length === 0 || request.reverse === true) throw error;
+  }
+  return entries;
 }
 
-/** Polls for the next entries until the signal aborts. */
-export function followLog<V extends Codec<unknown>>(
+/**
+ * A snapshot contains every entry up to its timestamp, and some of the later ones. This finds the last of
+ * those, waits until no earlier entry can commit, and returns the earlier ones that the snapshot lacks.
+ */
+export async function readHandover<V extends Codec<unknown>>(
   log: StoredLog<V>,
-  options: { readonly after: string | undefined; readonly pollMs: number; readonly signal: AbortSignal },
-): ItemSource<LogEntry<ValueOut<V>>> {
-  const { client } = log;
-  const { pollMs, signal } = options;
-  const sleeper = new Sleeper(getInternals(client).environment.clock);
-  let { after } = options;
-  let bufferedRows: Entry[] = [];
-  let isAtEnd = false;
-  return {
-    async next(): Promise<LogEntry<ValueOut<V>>> {
-      for (;;) {
-        signal.throwIfAborted();
-        const row = bufferedRows.pop();
-        if (row !== undefined) return toLogEntry(log, row);
-        if (isAtEnd) await sleeper.wait(pollMs, signal);
-        const page = await retryWithBackoff(
-          { client, name: "Reading a log", signal },
-          () => readPage(log, { after, limit: PAGE_ENTRIES, signal }),
-        );
-        if (page === undefined) continue;
-        assertNotTrimmed(after, page.trimPosition);
-        isAtEnd = page.rows.length < PAGE_ENTRIES;
-        bufferedRows = page.rows.reverse();
-        after = bufferedRows[0] === undefined ? after ?? page.trimPosition : positionOf(bufferedRows[0].key);
-      }
-    },
-    close: () => Promise.resolve(),
-  };
+  { since, ...call }: CallOptions & { readonly since: Timestamp },
+): Promise<LogHandover<ValueOut<V>>> {
+  const { client, prefix } = log;
+  const after = lastPositionAt(since);
+  const view = (await client.snapshot({ ...call, ts: since })).sub(prefix);
+  const included = (await view.scanKeys(positionRange(after, LAST_POSITION)).toArray()).map(positionOf);
+  const through = included.at(-1);
+  if (through === undefined) return { entries: [], position: after };
+  const { environment: { clock }, closing } = getInternals(client);
+  for (;;) {
+    const snapshot = await client.snapshot(call);
+    const waitMs = msUntilReadable(through, snapshot.ts);
+    if (waitMs > 0) {
+      await new Sleeper(clock).wait(waitMs + TSO_STEP_MS, anySignal(call.signal, closing));
+      continue;
+    }
+    // Read at the entry's own deadline, so that a trim after it cannot interfere.
+    const final = await client.snapshot({ ...call, ts: timestampAt(through) });
+    const page = await readPage(final, { prefix, after, through, limit: Infinity });
+    assertNotTrimmed(after, page);
+    const isIncluded = new Set(included);
+    const rows = page.rows.filter(({ key }) => !isIncluded.has(positionOf(key)));
+    return { entries: rows.map((row) => toLogEntry(log, row)), position: through };
+  }
 }
 
 /**
@@ -107,57 +114,16 @@ export async function trimLog<V extends Codec<unknown>>(
   }
 }
 
-async function readPage<V extends Codec<unknown>>(
-  { client, prefix }: StoredLog<V>,
-  { after, limit, signal, timeoutMs }: LogPageRequest,
-): Promise<{ readonly rows: Entry[]; readonly trimPosition: string }> {
-  const view = (await client.snapshot({ signal, timeoutMs })).sub(prefix);
-  const trimPosition = await readTrimMarker(view);
-  // Start at the trim marker, to skip the MVCC tombstones of trimmed entries.
-  const range = positionRange(
-    after !== undefined && after > trimPosition ? after : trimPosition,
-    lastPositionAt(view.ts),
-  );
-  return { rows: await view.scan(range, { limit }).toArray(), trimPosition };
-}
-
-/** Returns the position of the last trimmed entry. */
-export async function readTrimMarker(view: Reader): Promise<string> {
-  const stored = await view.get(TRIM_MARKER_KEY);
-  return stored === undefined ? FIRST_POSITION : hex(stored);
-}
-
-function assertNotTrimmed(after: string | undefined, trimPosition: string): void {
-  if (after === undefined || after >= trimPosition) return;
-  throw new SnapshotTooOldError(
-    `Cannot read the log after ${after}: it was trimmed through ${trimPosition}`,
-    {
-      ts: timestampAt(after),
-      safePoint: timestampAt(trimPosition),
-    },
-  );
-}
-
-/** Returns the key range of the positions in (`after`, `through`]. */
-export function positionRange(after: string, through: string): KeyRange {
-  const bound = (position: string): Uint8Array => keyAfter(concatBytes(ENTRY_PREFIX, parseHex(position)));
-  return { start: bound(after), end: bound(through > after ? through : after) };
-}
-
-function toLogEntry<V extends Codec<unknown>>(
+export function toLogEntry<V extends Codec<unknown>>(
   { layout, prefix }: StoredLog<V>,
-  { key, value }: Entry,
+  row: Entry,
 ): LogEntry<ValueOut<V>> {
-  const position = positionOf(key);
-  return attachToJson({
-    position,
-    ts: timestampAt(position),
-    value: decodeEntry(layout, { key: concatBytes(prefix, key), value }),
-  });
+  const position = positionOf(row.key);
+  try {
+    const value = decodeEntry(layout, { key: concatBytes(prefix, row.key), value: row.value });
+    return attachToJson({ position, ts: timestampAt(position), value });
+  } catch (error) {
+    const { message, cause, key = concatBytes(prefix, row.key), value = row.value } = error as LogDecodeError;
+    throw new LogDecodeError(`${message} (log position ${position})`, { cause, key, value, position });
+  }
 }
-
-export function positionOf(key: Uint8Array): string {
-  return hex(key.subarray(ENTRY_PREFIX.length));
-}
-
-const PAGE_ENTRIES = 256;

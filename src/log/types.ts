@@ -36,12 +36,17 @@ export interface LogEntry<T> {
 export interface LogFollowOptions {
   /**
    * The exclusive start: a position, or a timestamp (skips entries whose `ts` is less than or equal to it).
-   * Defaults to the oldest entry.
+   * Defaults to the oldest entry. To continue from a snapshot, use {@linkcode Log.handover}, not its timestamp.
    */
   readonly after?: string | Timestamp | undefined;
   /** The key prefix of the transaction view (`txn.sub()`) used for appends, if any. @default "" */
   readonly within?: KeyInput | undefined;
-  /** The polling interval at the end of the log, in milliseconds. @default {250} */
+  /**
+   * The polling interval at the end of the log, in milliseconds. If a client would exceed 1,000 polls a
+   * second, it lengthens the interval of idle logs, up to `windowMs`.
+   *
+   * @default {250}
+   */
   readonly pollMs?: number | undefined;
   /** Cancels the iteration, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
@@ -51,6 +56,22 @@ export interface LogFollowOptions {
 export interface LogReadOptions extends CallOptions, Pick<LogFollowOptions, "after" | "within"> {
   /** The maximum number of entries. @default {1000} */
   readonly limit?: number | undefined;
+  /** Returns the last readable entries, newest first. `after` remains the lower bound. @default false */
+  readonly reverse?: boolean | undefined;
+}
+
+/** Options of {@linkcode Log.handover}. `timeoutMs` applies to each read, `signal` to the whole call. */
+export interface LogHandoverOptions extends CallOptions, Pick<LogFollowOptions, "within"> {
+  /** The timestamp of the snapshot. */
+  readonly since: Timestamp;
+}
+
+/** The result of {@linkcode Log.handover}. */
+export interface LogHandover<T> {
+  /** The entries up to `position` whose transactions the snapshot does not contain, in order. */
+  readonly entries: LogEntry<T>[];
+  /** The snapshot and `entries` together reflect exactly the log up to here. Pass it as `after`. */
+  readonly position: string;
 }
 
 /** Options of {@linkcode Log.trim}. `timeoutMs` applies to each transaction, `signal` to the whole call. */
@@ -81,8 +102,9 @@ export interface Log<V extends Codec<unknown>> {
   in(txn: Pick<Transaction, "sub" | "commit">): LogWriter<V>;
 
   /**
-   * Returns the next readable entries, in order. No entry is ever added at an earlier position. Fails with
-   * `snapshot-too-old` if entries after `after` were trimmed.
+   * Returns the next readable entries, in order. No entry is ever added at an earlier position. Throws a
+   * `LogTrimmedError` if entries after `after` were trimmed. The result ends before an entry that does not
+   * decode; a read that starts with that entry, or a `reverse` one, throws a `LogDecodeError`.
    */
   read(client: LogClient, options?: LogReadOptions): Promise<LogEntry<ValueOut<V>>[]>;
 
@@ -91,6 +113,12 @@ export interface Log<V extends Codec<unknown>> {
    * them to the client's logger.
    */
   follow(client: LogClient, options?: LogFollowOptions): AsyncIterable<LogEntry<ValueOut<V>>>;
+
+  /**
+   * Returns the exact point at which the log continues a snapshot: apply `entries` to the state read from the
+   * snapshot, then follow after `position`. Waits for up to one window. Call it before GC passes the snapshot.
+   */
+  handover(client: LogClient, options: LogHandoverOptions): Promise<LogHandover<ValueOut<V>>>;
 
   /** Deletes the readable entries up to `through`, oldest first in several transactions. Returns their number. */
   trim(client: LogClient, options: LogTrimOptions): Promise<number>;

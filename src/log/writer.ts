@@ -22,7 +22,7 @@ import {
   type LogLayout,
   timestampAt,
 } from "./layout.ts";
-import { positionOf, positionRange, readTrimMarker } from "./reader.ts";
+import { positionOf, positionRange, readTrimMarker } from "./page.ts";
 import type { LogWriter } from "./types.ts";
 
 /** Creates per-transaction writers for one log, and validates its header once per client and prefix. */

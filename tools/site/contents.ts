@@ -43,6 +43,7 @@ export const CONTENTS: readonly Chapter[] = [
     files: docs("recipes", [
       "http-service",
       "job-queue",
+      "log-consumer",
       "sessions",
       "tenants",
       "large-values",
