@@ -122,6 +122,10 @@ class CollectionDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>
     return copyBytes(this.#layout.prefix);
   }
 
+  get indexPrefix(): Uint8Array {
+    return copyBytes(this.#layout.indexPrefix);
+  }
+
   get codecs(): { readonly key: K; readonly value: V } {
     return { key: this.#layout.coding.keys, value: this.#layout.coding.values };
   }

@@ -258,6 +258,8 @@ export interface MigrateOptions<K = unknown> extends CallOptions {
 export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
   /** The key prefix of the records. */
   readonly prefix: Uint8Array;
+  /** The key prefix of the index entries. */
+  readonly indexPrefix: Uint8Array;
   /** The codecs, for a view or a change feed of the records: `sub(users.prefix, users.codecs)`. */
   readonly codecs: { readonly key: K; readonly value: V };
 
