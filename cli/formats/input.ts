@@ -2,6 +2,7 @@
 // Reads a file or standard input as text, with gzip and character encoding detection. Invalid bytes are an
 // error, never replaced.
 
+import { isUtf8 } from "node:buffer";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import process from "node:process";
@@ -9,6 +10,8 @@ import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { UsageError } from "../args/arguments.ts";
+import { quoteForMessage } from "./encoding.ts";
+import { findUtf8Text } from "./utf8_text.ts";
 
 /** A 1-based line and column. Columns count characters. */
 export interface TextPosition {
@@ -67,13 +70,19 @@ export async function openSource(path: string): Promise<InputSource> {
   };
 }
 
+export interface DecodeOptions {
+  readonly onWarning?: ((message: string) => void) | undefined;
+}
+
 /**
  * Decodes bytes to text chunks, stripping the BOM. A BOM overrides `encoding`, a WHATWG encoding label.
- * Without either, the input is read as UTF-8 unless UTF-16 is detected.
+ * Without either, the input is read as UTF-8 unless UTF-16 is detected. `onWarning` is called at most once,
+ * if a legacy `encoding` is applied to UTF-8 text.
  */
 export async function* decodeText(
   input: AsyncIterable<Uint8Array>,
   encoding?: string | undefined,
+  { onWarning }: DecodeOptions = {},
 ): AsyncGenerator<string, void, undefined> {
   const chunks = input[Symbol.asyncIterator]();
   try {
@@ -84,8 +93,8 @@ export async function* decodeText(
       firstChunk = concatBytes(firstChunk, value);
     }
     if (firstChunk[0] === 0x1f && firstChunk[1] === 0x8b) {
-      yield* decodeText(gunzipChunks(prependChunk(firstChunk, chunks)), encoding);
-    } else yield* decodeChunks(firstChunk, chunks, encoding);
+      yield* decodeText(gunzipChunks(prependChunk(firstChunk, chunks)), encoding, { onWarning });
+    } else yield* decodeChunks(firstChunk, chunks, { requestedEncoding: encoding, onWarning });
   } finally {
     await chunks.return?.();
   }
@@ -116,10 +125,13 @@ async function* gunzipChunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<U
 async function* decodeChunks(
   firstChunk: Uint8Array,
   chunks: AsyncIterator<Uint8Array>,
-  requestedEncoding: string | undefined,
+  { requestedEncoding, onWarning }: DecodeOptions & { readonly requestedEncoding: string | undefined },
 ): AsyncGenerator<string, void, undefined> {
   const { encoding, bomBytes } = detectEncoding(firstChunk, requestedEncoding);
   const decoder = createDecoder(encoding);
+  const origin = bomBytes > 0 ? "file" : requestedEncoding !== undefined ? "option" : "default";
+  const isLegacy = !decoder.encoding.startsWith("utf-");
+  let utf8Text: string | undefined;
   let undecodedBytes = firstChunk.subarray(bomBytes);
   for (let isDone = false; !isDone;) {
     const next = await chunks.next();
@@ -137,10 +149,22 @@ async function* decodeChunks(
     } catch {
       const validLength = validPrefixLength(bytes, encoding);
       yield createDecoder(encoding).decode(bytes.subarray(0, validLength));
-      throw new InputError(
-        describeInvalidBytes(bytes.subarray(validLength), decoder.encoding, requestedEncoding),
-      );
+      const { encoding: name } = decoder;
+      utf8Text = name === "utf-8" ? utf8Text ?? findUtf8Text(bytes) : undefined;
+      throw new InputError(describeInvalidBytes(bytes.subarray(validLength), name, { origin, utf8Text }));
     }
+    if (utf8Text === undefined && isLegacy && onWarning !== undefined) {
+      // In a multi-byte encoding, single words are often valid UTF-8 by chance.
+      if (!MULTI_BYTE_ENCODINGS.test(decoder.encoding) || isUtf8(bytes)) utf8Text = findUtf8Text(bytes);
+      if (utf8Text !== undefined) {
+        onWarning(
+          `--encoding ${requestedEncoding} garbles text that is valid UTF-8, such as ${
+            quoteForMessage(utf8Text)
+          }: ` +
+            "omit the option, and convert any lines in another encoding to UTF-8",
+        );
+      }
+    } else if (decoder.encoding === "utf-8" && text.length < bytes.length) utf8Text ??= findUtf8Text(bytes);
     undecodedBytes = undecodedBytes.subarray(completeLength);
     if (undecodedBytes.length > MAX_UNDECODED_BYTES) throw new InputError("a cell is longer than 16 MiB");
     if (text !== "") yield text;
@@ -205,7 +229,11 @@ function completePrefixLength(bytes: Uint8Array, encoding: string): number {
     }
     return length;
   }
-  if (!MULTI_BYTE_ENCODINGS.test(encoding)) return length;
+  if (!MULTI_BYTE_ENCODINGS.test(encoding)) {
+    // Keep a run of non-ASCII bytes whole for `findUtf8Text()`.
+    const lastAscii = bytes.findLastIndex((byte) => byte < 0x80);
+    return length - lastAscii > PROBE_BYTES ? length : lastAscii + 1;
+  }
   // In these encodings, a byte below 0x30 is never part of a multi-byte character.
   for (let pos = length - 1; pos >= 0; pos--) if ((bytes[pos] as number) < 0x30) return pos + 1;
   return 0;
@@ -238,22 +266,35 @@ function isDecodable(bytes: Uint8Array, encoding: string): boolean {
   }
 }
 
+interface EncodingEvidence {
+  /** What selected the encoding. */
+  readonly origin: "file" | "option" | "default";
+  /** Non-ASCII text in the input that is valid UTF-8. */
+  readonly utf8Text: string | undefined;
+}
+
 function describeInvalidBytes(
   bytes: Uint8Array,
   encoding: string,
-  requestedEncoding: string | undefined,
+  { origin, utf8Text }: EncodingEvidence,
 ): string {
   const hexBytes = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
     " ",
   );
   const message = `the bytes ${hexBytes} are not valid ${encoding.toUpperCase()}`;
-  if (requestedEncoding !== undefined) {
+  if (utf8Text !== undefined && origin !== "file") {
+    return `${message}, but ${
+      quoteForMessage(utf8Text)
+    } is: if that text is right, the file mixes encodings and ` +
+      "any --encoding would garble a part of it; convert the invalid lines to UTF-8";
+  }
+  if (origin === "option") {
     return `${message}, the value of --encoding; expected the encoding that the file is in`;
   }
-  if (encoding !== "utf-8") {
+  if (origin === "file" || encoding !== "utf-8") {
     return `${message}, with which the file begins: it is damaged, or two files in one`;
   }
-  return `${message}, expected UTF-8 or UTF-16; if it was saved by an older Excel or Notepad, pass ` +
+  return `${message}, expected UTF-8 or UTF-16; if all of it was saved by an older Excel or Notepad, pass ` +
     "--encoding windows-1252 (or the code page of its country)";
 }
 

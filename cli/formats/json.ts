@@ -82,6 +82,22 @@ export function sourceOfMember({ source }: JsonObject, memberName: string): stri
   return token;
 }
 
+/** Returns the value of a top-level member if it is an object. */
+export function objectOfMember(parent: JsonObject, name: string): JsonObject | undefined {
+  const value = Object.hasOwn(parent.members, name) ? parent.members[name] : undefined;
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
+  const members = value as JsonObject["members"];
+  return {
+    // Finding the source is slow, and only large integers and error messages need it.
+    get source(): string {
+      return sourceOfMember(parent, name);
+    },
+    // An empty object may stand for one in a long row.
+    members: Object.keys(members).length > 0 ? members : parse(sourceOfMember(parent, name), 0),
+    isArrayElement: false,
+  };
+}
+
 /** Validates a long row without building its tree, which can take 20 times the memory of its text. */
 function parseLazily(source: string, pos: number): Readonly<Record<string, unknown>> {
   const members = {};

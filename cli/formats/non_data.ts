@@ -27,6 +27,9 @@ export class NonDataFilter {
   /** Whether the first column has been numeric so far, and whether it has had no spaces. */
   #isNumeric = true;
   #hasNoSpaces = true;
+  /** For each column, whether all of the first rows had a digit in it. */
+  #digitColumns: readonly boolean[] | undefined;
+  #didFollowBlankLine = false;
   /**
    * A deferred warning about a possible total or footer. It is reported only if the row turns out to be the
    * last of its table.
@@ -66,8 +69,14 @@ export class NonDataFilter {
     // The next row's line is unknown after a cell with line breaks.
     if (!isShort || cells.some((cell) => cell.includes("\n"))) this.#nextLine = Infinity;
     const warning = normalizedCells && this.#warningReason(normalizedCells, followsBlankLine);
-    if (warning?.isOnlyIfLast === true) this.#pendingDiagnostic = diagnostic(warning.label);
-    else if (warning !== undefined) this.#onDiagnostic(diagnostic(warning.label));
+    if (warning !== undefined && warning.isOnlyIfLast !== true) this.#onDiagnostic(diagnostic(warning.label));
+    else if (isShort && followsBlankLine && this.#startsAnotherTable(cells)) {
+      this.#onDiagnostic(diagnostic(warning?.label ?? "the start of another table"));
+    } else if (warning !== undefined) this.#pendingDiagnostic = diagnostic(warning.label);
+    this.#didFollowBlankLine = followsBlankLine;
+    if (this.#rowCount < SAMPLED_ROWS && warning === undefined) {
+      this.#digitColumns = cells.map((cell, i) => this.#digitColumns?.[i] !== false && /\d/.test(cell));
+    }
     if (warning === undefined || warning.isOnlyIfLast === true) {
       this.#rowCount++;
       this.#isNumeric &&= NUMBER_PATTERN.test(normalizedCells?.[0] ?? "");
@@ -129,6 +138,17 @@ export class NonDataFilter {
     if (this.#rowCount === 0 && names.length > 0 && cells.every(underlines)) return true;
     return ruleCells.length > 1 &&
       ruleCells.every((cell) => LONG_RULE.test(cell) && cell[0] === ruleCells[0]?.[0]);
+  }
+
+  /** Whether a row below a blank line is more like a title or a header than like the rows above. */
+  #startsAnotherTable(cells: readonly string[]): boolean {
+    const words = cells.map((cell) => cell.trim());
+    if (this.#digitColumns === undefined || !/^\p{L}\D*$/u.test(words[0] ?? "")) return false;
+    if (words.some((word, i) => this.#digitColumns?.[i] === true && /^\p{L}\D*$/u.test(word))) return true;
+    // In a table of words, only the capitalization distinguishes a header. Double spacing is no evidence.
+    const { names } = this.#layout;
+    return !this.#didFollowBlankLine && this.#columnNames.length > 1 &&
+      words.every((word, i) => word === "" || (!/\d/.test(word) && caseOf(word) === caseOf(names[i] ?? "")));
   }
 
   #warningReason(
@@ -199,12 +219,17 @@ function normalizeCells(cells: readonly string[]): string[] {
   return normalizedCells;
 }
 
+function caseOf(word: string): "lower" | "upper" | "mixed" {
+  return word === word.toLowerCase() ? "lower" : word === word.toUpperCase() ? "upper" : "mixed";
+}
+
 function isHorizontalRule(cells: readonly string[]): boolean {
   return cells.every((cell) => RULE_CELL.test(cell)) && cells.some((cell) => /[-=_*~─━═]/.test(cell));
 }
 
 const MAX_CELL_LENGTH = 1_000;
 const MAX_DIAGNOSTICS = 5;
+const SAMPLED_ROWS = 100;
 const NUMBER_PATTERN = /^[-+]?\d[\d.]*$/;
 const RULE_CELL = /^[-=_*~+|: \u2500-\u257f]*$/;
 const LONG_RULE = /([-=_*~─━═])\1\1/;

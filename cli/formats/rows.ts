@@ -3,8 +3,14 @@
 
 import { createCsvParser } from "./csv.ts";
 import { ENCODINGS, type NamedEncoding, quoteForMessage } from "./encoding.ts";
-import { decodeText, InputError, type InputSource, type TextPosition } from "./input.ts";
-import { createJsonParser, describeTokenAt, type JsonObject, sourceOfMember } from "./json.ts";
+import { type DecodeOptions, decodeText, InputError, type InputSource, type TextPosition } from "./input.ts";
+import {
+  createJsonParser,
+  describeTokenAt,
+  type JsonObject,
+  objectOfMember,
+  sourceOfMember,
+} from "./json.ts";
 import { type LineDiagnostic, NonDataFilter } from "./non_data.ts";
 import { locateAtEnd, parseRecords, positionIn } from "./records.ts";
 import { detectLayout, findColumnIndex, type TableHints, type TableLayout } from "./table_layout.ts";
@@ -12,7 +18,7 @@ import { plural } from "../terminal/output.ts";
 
 export type FileFormat = "json" | "csv";
 
-export interface FileHints extends TableHints {
+export interface FileHints extends TableHints, DecodeOptions {
   /** Defaults to detection by extension, then by content. */
   readonly format?: FileFormat | undefined;
   /** A WHATWG encoding label. */
@@ -46,7 +52,7 @@ export async function* readRows(
   source: InputSource,
   hints: FileHints,
 ): AsyncGenerator<readonly FileRow[], void, undefined> {
-  const chunks = decodeText(source.read(), hints.encoding);
+  const chunks = decodeText(source.read(), hints.encoding, hints);
   try {
     const { sample, isWholeFile } = await readSample(chunks);
     if ((hints.format ?? FORMATS[source.extension] ?? detectFormat(sample)) === "json") {
@@ -131,16 +137,17 @@ class ObjectRow implements FileRow {
   }
 
   text(column: string, role: "key" | "value"): string {
-    const { members } = this.#object;
-    const value = Object.hasOwn(members, column) ? members[column] : undefined;
+    const { object, name } = resolvePath(this.#object, column);
+    const value = Object.hasOwn(object.members, name) ? object.members[name] : undefined;
     if (typeof value === "string") return value;
     // Accept an integer as a key. Reject other numbers, which have several representations, and numeric
     // values, which must be stored verbatim.
     if (role === "key" && Number.isSafeInteger(value)) return String(value);
-    if (value === undefined) throw new InputError(this.#missingColumnMessage(column), this.position);
-    const source = sourceOfMember(this.#object, column);
+    if (value === undefined) throw new InputError(this.#missingColumnMessage(column, object), this.position);
+    const source = sourceOfMember(object, name);
     if (role === "key" && /^-?\d+$/.test(source)) return source;
-    throw new InputError(describeWrongType(column, { value, source }, role), this.position);
+    const hint = role === "key" ? nestedKeyHint(column, objectOfMember(object, name)) : "";
+    throw new InputError(describeWrongType(column, { value, source }, role) + hint, this.position);
   }
 
   encodingOf(column: string): NamedEncoding | undefined {
@@ -183,12 +190,32 @@ class ObjectRow implements FileRow {
     return this.#object.source;
   }
 
-  #missingColumnMessage(column: string): string {
-    const names = Object.keys(this.#object.members);
+  #missingColumnMessage(column: string, parent: JsonObject): string {
+    const names = Object.keys(parent.members);
     const actual = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoteForMessage).join(", ");
     const expected = column === "key" || column === "value" ? '{"key": …, "value": …}' : `{"${column}": …}`;
-    return `line ${this.position.line} is not ${expected}: "${column}" is missing, it has ${actual}`;
+    return `line ${this.position.line} is not ${expected}: "${column}" is missing, ${
+      parent === this.#object ? "it" : "its parent"
+    } has ${actual}`;
   }
+}
+
+/** Follows a path such as `_id.$oid` as far as it has objects. A member with the whole name takes precedence. */
+function resolvePath(
+  object: JsonObject,
+  path: string,
+): { readonly object: JsonObject; readonly name: string } {
+  const dot = Object.hasOwn(object.members, path) ? -1 : path.indexOf(".");
+  const nested = dot < 0 ? undefined : objectOfMember(object, path.slice(0, dot));
+  return nested === undefined ? { object, name: path } : resolvePath(nested, path.slice(dot + 1));
+}
+
+/** Suggests a path into an object that was selected as the key. */
+function nestedKeyHint(column: string, nested: JsonObject | undefined): string {
+  const [member] = Object.keys(nested?.members ?? {});
+  // Other characters could need quoting in the shell.
+  if (member === undefined || !/^[\w$.-]{1,80}$/.test(column + member)) return "";
+  return `; select one of its members, as in --key-column '${column}.${member}'`;
 }
 
 function describeWrongType(
@@ -226,13 +253,18 @@ class TableColumns {
   readonly #names: readonly string[];
   readonly #indexes = new Map<string, number>();
   readonly #jsonKeys: readonly string[];
-  readonly #distinctNames: number;
+  /** The first name that two columns have. */
+  readonly #duplicateName: string | undefined;
+  /** Whether several columns have no name. A single such column is the member `""` of the row's JSON. */
+  readonly #hasSpacers: boolean;
   readonly hasDumpColumns: boolean;
 
   constructor({ names }: TableLayout) {
     this.hasDumpColumns = names.join() === "key,value";
     this.#names = names;
-    this.#distinctNames = new Set(names).size;
+    const seen = new Set<string>();
+    this.#duplicateName = names.find((name) => name !== "" && seen.size === seen.add(name).size);
+    this.#hasSpacers = names.indexOf("") !== names.lastIndexOf("");
     this.#jsonKeys = names.map((name) => `${JSON.stringify(name)}:`);
   }
 
@@ -263,11 +295,31 @@ class TableColumns {
     );
   }
 
-  toJson(cells: readonly string[]): string {
-    if (this.#jsonKeys.length !== this.#distinctNames) {
-      throw new InputError("duplicate column names: rename one, or pass --value-column");
+  toJson(position: TextPosition, cells: readonly string[]): string {
+    const name = this.#duplicateName;
+    if (name !== undefined) {
+      const first = this.#names.indexOf(name);
+      throw new InputError(
+        `columns ${first + 1} and ${this.#names.indexOf(name, first + 1) + 1} are both called ${
+          quoteForMessage(name)
+        }: ` +
+          "rename one, or pass --value-column",
+      );
     }
-    return `{${cells.map((cell, i) => `${this.#jsonKeys[i]}${JSON.stringify(cell)}`).join(",")}}`;
+    const members: string[] = [];
+    for (const [i, cell] of cells.entries()) {
+      if (!this.#hasSpacers || this.#names[i] !== "") {
+        members.push(`${this.#jsonKeys[i]}${JSON.stringify(cell)}`);
+      } else if (cell.trim() !== "") {
+        throw new InputError(
+          `column ${i + 1} has no name, but contains ${
+            quoteForMessage(cell)
+          }: name it, or pass --value-column`,
+          position,
+        );
+      }
+    }
+    return `{${members.join(",")}}`;
   }
 }
 
@@ -303,7 +355,7 @@ class TableRow implements FileRow {
     if (this.#cells.reduce((sum, cell) => sum + minJsonLength(cell), 0) > maxBytes) {
       throw new InputError(`the row exceeds the entry size limit of ${maxBytes} bytes`, this.position);
     }
-    return this.#table.toJson(this.#cells);
+    return this.#table.toJson(this.position, this.#cells);
   }
 }
 

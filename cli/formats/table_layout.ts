@@ -44,14 +44,16 @@ export function detectLayout(sample: string, isWholeFile: boolean, hints: TableH
   const startOffset = hints.headerLine === undefined
     ? directive.length
     : offsetOfLine(sample, hints.headerLine);
-  const candidates = Array.from(
-    hints.separator ?? declaredSeparator ?? SEPARATORS,
-    (separator): DialectCandidate => {
-      const dialect = { separator, isUnquoted: hints.isUnquoted };
-      const rows = firstRows(sample, startOffset, { dialect, isEof: isWholeFile });
-      return { dialect, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
-    },
-  );
+  const candidatesOf = (maxRows: number): DialectCandidate[] =>
+    Array.from(
+      hints.separator ?? declaredSeparator ?? SEPARATORS,
+      (separator): DialectCandidate => {
+        const dialect = { separator, isUnquoted: hints.isUnquoted };
+        const rows = firstRows(sample, startOffset, { dialect, isEof: isWholeFile, maxRows });
+        return { dialect, rows: hints.headerLine === undefined ? rows : rows.slice(0, 1) };
+      },
+    );
+  const candidates = candidatesOf(HEADER_SEARCH_ROWS);
   if (!isWholeFile && hints.isHeaderless !== true && candidates.every(({ rows }) => rows.length === 0)) {
     throw new InputError(
       `the first row is longer than ${
@@ -69,10 +71,11 @@ export function detectLayout(sample: string, isWholeFile: boolean, hints: TableH
   const searchedCandidates = columns.length === 0
     ? [{ ...widest, rows: widest.rows.slice(0, 1) }]
     : candidates;
-  const [header, ...otherMatches] = searchedCandidates.flatMap(({ dialect, rows }) =>
-    rows.filter(({ cells }) => columns.every((name) => findColumnIndex(cells, name) !== undefined))
-      .map((row) => ({ ...row, dialect, above: rows.filter(({ line }) => line < row.line) }))
-  ).sort((a, b) => a.line - b.line);
+  const earlyMatches = rowsWithColumns(searchedCandidates, columns);
+  // Look further only if necessary: each data row that is searched could make the header ambiguous.
+  const [header, ...otherMatches] = earlyMatches.length > 0
+    ? earlyMatches
+    : rowsWithColumns(candidatesOf(MAX_PREAMBLE_ROWS + 1), columns);
   const firstRow = header ?? widest.rows[0];
   if (firstRow?.parseError !== undefined) throw locateError(sample, firstRow.parseError);
   const names = trimTrailingEmpty(firstRow?.cells ?? []);
@@ -82,7 +85,7 @@ export function detectLayout(sample: string, isWholeFile: boolean, hints: TableH
       `found the columns ${
         formatNames(names)
       }, expected ${requested}: select columns with --key-column and ` +
-        "--value-column, or --no-header if the first line is data",
+        "--value-column; pass --header-line N if the header is on another line, or --no-header if there is none",
       { line: firstRow?.line ?? 1, column: 1 },
     );
   }
@@ -99,14 +102,18 @@ export function detectLayout(sample: string, isWholeFile: boolean, hints: TableH
   // follows it directly or after a blank line.
   const mayBeCaption = !columns.includes(names[0] ?? "") &&
     (names.length <= 2 || /(?::| by)$/i.test(names[0] ?? ""));
-  const otherHeader = header.above.find(({ cells }) => trimTrailingEmpty(cells).length >= names.length) ??
-    laterMatches.find(({ dialect, cells }) =>
-      (dialect === header.dialect || names.length === 1) && trimTrailingEmpty(cells).length > names.length
-    ) ??
-    headerCandidates.find(({ line, above: precedingRows }) => {
-      const previous = precedingRows.at(-1)?.line ?? 0;
-      return mayBeCaption && (previous === header.line || previous < line - 1);
-    });
+  // A single comment line may be a header, but a block of them is prose, whatever separators it contains.
+  const isBelowComments = header.above.length > 1 &&
+    header.above.every(({ cells }) => cells[0]?.startsWith("#"));
+  const otherHeader =
+    header.above.find(({ cells }) => !isBelowComments && trimTrailingEmpty(cells).length >= names.length) ??
+      laterMatches.find(({ dialect, cells }) =>
+        (dialect === header.dialect || names.length === 1) && trimTrailingEmpty(cells).length > names.length
+      ) ??
+      headerCandidates.find(({ line, above: precedingRows }) => {
+        const previous = precedingRows.at(-1)?.line ?? 0;
+        return mayBeCaption && (previous === header.line || previous < line - 1);
+      });
   if (otherHeader !== undefined) {
     throw new InputError(
       `ambiguous header: line ${header.line} contains ${requested}, but line ${otherHeader.line} ` +
@@ -152,7 +159,21 @@ interface LenientRow extends CsvRow {
   readonly parseError?: ParseError;
 }
 
+interface HeaderMatch extends LenientRow {
+  readonly line: number;
+  readonly dialect: CsvDialect;
+  readonly above: DialectCandidate["rows"];
+}
+
 type RowOptions = Parameters<typeof parseRowAt>[2];
+
+/** Returns the rows that have all the columns, in file order. */
+function rowsWithColumns(candidates: readonly DialectCandidate[], columns: readonly string[]): HeaderMatch[] {
+  return candidates.flatMap(({ dialect, rows }) =>
+    rows.filter(({ cells }) => columns.every((name) => findColumnIndex(cells, name) !== undefined))
+      .map((row) => ({ ...row, dialect, above: rows.filter(({ line }) => line < row.line) }))
+  ).sort((a, b) => a.line - b.line);
+}
 
 function offsetOfLine(text: string, requested: number): number {
   let line = 0;
@@ -162,12 +183,18 @@ function offsetOfLine(text: string, requested: number): number {
   throw new InputError(`--header-line is ${requested}, but only lines 1 to ${line} can be the header`);
 }
 
-function firstRows(text: string, startOffset: number, options: RowOptions): DialectCandidate["rows"] {
+function firstRows(
+  text: string,
+  startOffset: number,
+  options: RowOptions & { readonly maxRows: number },
+): DialectCandidate["rows"] {
   const rows: DialectCandidate["rows"][number][] = [];
-  for (let pos = startOffset; pos < text.length && rows.length < MAX_HEADER_SEARCH_ROWS;) {
+  let { line } = positionIn(text, startOffset);
+  for (let pos = startOffset; pos < text.length && rows.length < options.maxRows;) {
     const row = parseRowLeniently(text, pos, options);
     if (row === undefined) break;
-    if (!isBlank(row.cells)) rows.push({ ...row, line: positionIn(text, pos).line });
+    if (!isBlank(row.cells)) rows.push({ ...row, line });
+    line += positionIn(text.slice(pos, row.nextOffset), row.nextOffset - pos).line - 1;
     pos = row.nextOffset;
   }
   return rows;
@@ -250,4 +277,5 @@ function formatNames(names: readonly string[]): string {
 }
 
 const SEPARATORS = ",;\t|";
-const MAX_HEADER_SEARCH_ROWS = 20;
+const HEADER_SEARCH_ROWS = 20;
+const MAX_PREAMBLE_ROWS = 1_000;

@@ -94,7 +94,18 @@ class LoadRun {
     // An export has only data rows, even if one looks like a header or footer.
     const isAllData = mapping.origin === "export" || args.values["all-rows"] === true;
     const onDiagnostic = isAllData ? undefined : this.#diagnostics.add.bind(this.#diagnostics);
-    this.#hints = { ...parseFileHints(args, mapping), columns: this.#mapper.columns, onDiagnostic };
+    // Both passes decode the input. The warning comes at once, because it may explain an error.
+    let hasWarned = false;
+    const onWarning = (message: string): void => {
+      if (!hasWarned) console.error(`tikv: warning: ${message}`);
+      hasWarned = true;
+    };
+    this.#hints = {
+      ...parseFileHints(args, mapping),
+      columns: this.#mapper.columns,
+      onDiagnostic,
+      onWarning,
+    };
     this.#escapeDetector = new EscapeDetector(mapping);
     this.#validator = new RowValidator(this.#mapper, this.#escapeDetector, { args, limits });
     this.#restoresTtl = this.#mapper.isPlain && args.values["no-ttl"] !== true &&

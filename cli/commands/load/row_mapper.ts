@@ -3,7 +3,13 @@
 
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { UsageError } from "../../args/arguments.ts";
-import { hexDigit, type NamedEncoding, parseBytes, type TextEncoding } from "../../formats/encoding.ts";
+import {
+  hexDigit,
+  type NamedEncoding,
+  parseBytes,
+  quoteForMessage,
+  type TextEncoding,
+} from "../../formats/encoding.ts";
 import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { FileRow } from "../../formats/rows.ts";
 
@@ -77,6 +83,21 @@ export class RowMapper {
     }
   }
 
+  /** Describes a key cell that is probably not what its author meant. Call it after {@linkcode toEntry}. */
+  keyWarning(row: FileRow): string | undefined {
+    // A dump or an export has arbitrary keys, but a spreadsheet saves a cleared row as an empty one.
+    if (this.isPlain && row.isObject) return undefined;
+    for (const column of this.#keyParts) {
+      if (typeof column !== "string") continue;
+      const text = row.text(column, "key");
+      if (text === "") return "is empty, as in a cleared row";
+      if (this.isPlain && this.#mapping.origin === "export") continue;
+      const label = SUSPICIOUS_KEYS.find(({ pattern }) => pattern.test(text))?.label;
+      if (label !== undefined) return `contains ${quoteForMessage(text)}, ${label}`;
+    }
+    return undefined;
+  }
+
   /** Feeds the row's key and value to the escape detector. Throws like {@linkcode toEntry}. */
   inspect(row: FileRow, detector: EscapeDetector): void {
     if (this.#mapping.origin === "dump" || this.#mapping.origin === "export") return;
@@ -106,6 +127,15 @@ export class RowMapper {
     return (role === "key" ? keys : values) ?? (isDump ? "escaped" : undefined);
   }
 }
+
+const SUSPICIOUS_KEYS: readonly { readonly pattern: RegExp; readonly label: string }[] = [
+  { pattern: /^[\s\u200b]|[\s\u200b]$/, label: "with leading or trailing white space" },
+  { pattern: /^\d[.,]\d+E\+\d\d$/, label: "a number that a spreadsheet may have rounded" },
+  {
+    pattern: /^(?:#(?:N\/A|REF!|VALUE!|NAME\?|DIV\/0!|NUM!)|NULL|\\N)$/,
+    label: "which marks a missing value",
+  },
+];
 
 /** Splits a template into literal bytes and column names (strings). */
 function parseTemplate(template: string): (string | Uint8Array)[] {

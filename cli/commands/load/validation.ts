@@ -12,6 +12,7 @@ import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 const MAX_TRACKED_KEYS = 5_000_000;
 /** A lower limit for dumps, where a duplicate key is only a warning. */
 const MAX_TRACKED_DUMP_KEYS = 100_000;
+const MAX_KEY_WARNINGS = 5;
 const PREVIEW_ROWS = 5;
 const PREVIEW_CHARS = 60;
 
@@ -24,6 +25,8 @@ export class RowValidator {
   #fingerprints: KeyFingerprintSet | undefined;
   #allowsDuplicates = false;
   #duplicateCount = 0;
+  #suspiciousKeyCount = 0;
+  readonly #keyWarnings: string[] = [];
   rowCount = 0;
   firstTtlPosition: TextPosition | undefined;
   /** The first key of a raw load that is unsafe on a cluster with transactions. */
@@ -49,6 +52,10 @@ export class RowValidator {
     if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtlPosition ??= row.position;
     if (this.#args.values.txn !== true && isUnsafeRawKey(entry[0])) this.firstUnsafeKey ??= entry[0];
     this.rowCount++;
+    const keyWarning = this.#mapper.keyWarning(row);
+    if (keyWarning !== undefined && ++this.#suspiciousKeyCount <= MAX_KEY_WARNINGS) {
+      this.#keyWarnings.push(`the key of line ${row.position.line} is used as it is, but ${keyWarning}`);
+    }
     this.#allowsDuplicates = row.isObject && this.#mapper.isPlain;
     this.#fingerprints ??= new KeyFingerprintSet(
       this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS,
@@ -78,6 +85,10 @@ export class RowValidator {
   report(): void {
     const { warning } = this.#escapeDetector;
     if (warning !== undefined) console.error(`(${warning})`);
+    for (const keyWarning of this.#keyWarnings) console.error(`tikv: warning: ${keyWarning}`);
+    if (this.#suspiciousKeyCount > MAX_KEY_WARNINGS) {
+      console.error(`tikv: warning: ${this.#suspiciousKeyCount} keys in total may be wrong`);
+    }
     const isFull = this.#fingerprints?.isFull === true;
     if (this.#duplicateCount > 0) {
       console.error(

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// How `load` handles non-data lines in tables, and backslashes in JSON that is not a dump.
+// How `load` handles non-data lines, suspicious keys, mixed encodings, and backslashes outside dumps.
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
@@ -8,7 +8,10 @@ import { codec, connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { temporaryFiles, tikv } from "../../helpers/command_line.ts";
 
-async function load(content: string, options = ""): Promise<{ code: number; err: string; stored: object }> {
+async function load(
+  content: string | Uint8Array,
+  options = "",
+): Promise<{ code: number; err: string; stored: object }> {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2, ports: {} });
   await using client = await connect(cluster);
   await using file = await temporaryFiles();
@@ -83,6 +86,12 @@ const SUSPECT: Readonly<Record<string, readonly [content: string, line: number, 
   "a cell that resembles a database shell's status line": ["name\nreport\nCopy 2\n", 3, "--key-column name"],
   "a key that resembles a database shell's footer": ["key,value\nok,OK\nNo rows selected,\n", 3, ""],
   "a translation of the column names": ["key,value\nok,OK\nKey,Value\n", 3, ""],
+  "a second table below IDs with letters": [
+    "id,name,city\nA1,Ann,Oslo\nA2,Bo,Rome\n\norder,item,qty\nO501,bolt,3\n",
+    5,
+  ],
+  "a second table below a cleared row": ["id,name\nA1,Ann\n,\nOrder,2024\nO501,bolt\n", 4],
+  "a second table below a table of words": ["id,name\nann,Ann\nbo,Bo\n\ncity,country\nOslo,Norway\n", 5],
   "a header with two renamed columns": ["sku,name,price\nA1,a,1\nsku,title,cost\n", 3, "--key-column sku"],
 };
 
@@ -146,6 +155,24 @@ const HARMLESS: Readonly<Record<string, readonly [content: string, options: stri
     "",
     { "key": "1", "b": "value", "total": "5", "#fff": "---", "(3 rows)": "x", "c": "", "-1": "-" },
   ],
+  "groups of rows between blank lines": ["id,name\nA1,Ann\n\nB1,Bo\n,\nC1,Cy\n", BY_ID, {
+    A1: "Ann",
+    B1: "Bo",
+    C1: "Cy",
+  }],
+  "a double-spaced table of words": ["key,value\n\na,b\n\nc,d\n", "", { a: "b", c: "d" }],
+  "a table without its spacer columns": ["id,name,,q1,,q2\n1,Ada,,3, ,4\n", "--key-column id", {
+    1: '{"id":"1","name":"Ada","q1":"3","q2":"4"}',
+  }],
+  "a single column without a name": ["id,,q1\n1,,3\n", "--key-column id", { 1: '{"id":"1","":"","q1":"3"}' }],
+  "nested IDs": [
+    '{"_id":{"$oid":"65a1"},"name":"Ada"}\n{"_id":{"$oid":12345678901234567891},"name":"Bob"}\n' +
+    '{"_id.$oid":"flat","_id":{"$oid":"nested"},"name":"Cy"}\n' +
+    `{"_id":{"$oid":"long"},"name":"Di","more":"${"x".repeat(2_000_000)}"}\n`,
+    "--key-template u/{_id.$oid} --value-column name",
+    { "u/65a1": "Ada", "u/12345678901234567891": "Bob", "u/flat": "Cy", "u/long": "Di" },
+  ],
+  "a padded key of a dump": ['{"key":"a ","value":"1"}', "", { "a ": "1" }],
   "a header within a quoted cell": ['id,name\n1,"a\nid,name\n(1 row)"\n', BY_ID, {
     1: "a\nid,name\n(1 row)",
   }],
@@ -170,6 +197,84 @@ for (const [name, [content, options, stored]] of Object.entries(HARMLESS)) {
     assert.deepEqual(await load(content, options), { code: 0, err: "", stored });
   });
 }
+
+const SUSPECT_KEYS: Readonly<Record<string, readonly [cell: string, warning: RegExp]>> = {
+  "a trailing space": ["A1 ", /"A1 ", with leading or trailing white space/],
+  "a leading no-break space": ["\u00a0A1", /with leading or trailing white space/],
+  "a rounded number": ["4.01E+15", /rounded/],
+  "a spreadsheet error": ["#N/A", /missing value/],
+};
+
+for (const [name, [cell, warning]] of Object.entries(SUSPECT_KEYS)) {
+  test(`load warns of a key with ${name}, and stores it unchanged`, async () => {
+    const { code, err, stored } = await load(`id,name\nA1,Ann\n${cell},Anne\n`, BY_ID);
+    assert.deepEqual([code, stored], [0, { A1: "Ann", [cell]: "Anne" }]);
+    assert.match(err, /warning: the key of line 3 /);
+    assert.match(err, warning);
+  });
+}
+
+test("load warns of a cleared row in an export", async () => {
+  const { code, err } = await load("key,value\na,1\n,\n", "--txn --format export");
+  assert.equal(code, 0, err);
+  assert.match(err, /the key of line 3 .* is empty/);
+});
+
+test("load finds the header below a long preamble, and otherwise names --header-line", async () => {
+  const options = `${BY_ID} --format csv`;
+  const withComments = (count: number): string => `${"# a, b, and c\n".repeat(count)}id,name\n1,Ada\n2,Bob\n`;
+  for (const count of [2, 51, 1_000]) {
+    const { err, stored } = await load(withComments(count), options);
+    assert.deepEqual([err, stored], [`(using line ${count + 1} as the header: "id, name")`, PEOPLE]);
+  }
+  assert.match((await load(withComments(1_001), options)).err, /found the columns .* --header-line N/);
+  assert.deepEqual((await load(withComments(1_001), `${options} --header-line 1002`)).stored, PEOPLE);
+  const lateMatch = await load(`code,word\n${"1,a\n".repeat(50)}id,name\n2,b\n`, BY_ID);
+  assert.deepEqual([lateMatch.code, lateMatch.stored], [2, {}]);
+});
+
+test("a rejection names the column or the option that resolves it", async () => {
+  for (
+    const [content, options, message] of [
+      ["id,a,b,a\n1,2,3,4\n", "--key-column id", /columns 2 and 4 are both called "a"/],
+      ["id,,a,,b\n1,,2,x,3\n", "--key-column id", /line 2.*column 4 has no name, but contains "x"/],
+      ['{"_id":{"$oid":"65a1"}}', "--key-column _id", /as in --key-column '_id\.\$oid'/],
+      ['{"_id":{"$oid":"65a1"}}', "--key-column _id.oid", /is missing, its parent has "\$oid"/],
+    ] as const
+  ) {
+    const { code, err, stored } = await load(content, options);
+    assert.deepEqual([code, stored], [2, {}]);
+    assert.match(err, message);
+  }
+});
+
+const latin1 = (text: string): Uint8Array => Uint8Array.from(text, (character) => character.charCodeAt(0));
+const [UTF8_ROW, LEGACY_ROW] = ["1,Zo\xc3\xab\n", "2,Jos\xe9\n"];
+
+test("load does not advise a legacy encoding for a file that also has UTF-8", async () => {
+  const filler = Array.from({ length: 600 }, (_, index) => `${index + 3},${"x".repeat(1_000)}\n`).join("");
+  for (const rows of [UTF8_ROW + LEGACY_ROW, LEGACY_ROW + UTF8_ROW, UTF8_ROW + filler + LEGACY_ROW]) {
+    const { code, err } = await load(latin1(`id,name\n${rows}`), BY_ID);
+    assert.equal(code, 2);
+    assert.match(err, /but "Zoë" is: .* mixes encodings/);
+    assert.doesNotMatch(err, /windows-1252/);
+  }
+  assert.match((await load(latin1(`\xef\xbb\xbfid,name\n${LEGACY_ROW}`), BY_ID)).err, /two files in one/);
+});
+
+test("load warns once if --encoding is applied to UTF-8 text, and obeys it", async () => {
+  const options = `${BY_ID} --encoding windows-1252`;
+  for (const rows of [UTF8_ROW, LEGACY_ROW + UTF8_ROW]) {
+    const { code, err, stored } = await load(latin1(`id,name\n${rows}`), options);
+    assert.deepEqual([code, Reflect.get(stored, "1")], [0, "ZoÃ«"]);
+    assert.match(err, /^tikv: warning: --encoding windows-1252 garbles .* "Zoë"[^\n]*$/);
+  }
+  assert.deepEqual(await load(latin1(`id,name\n${LEGACY_ROW}`), options), {
+    code: 0,
+    err: "",
+    stored: { 2: "José" },
+  });
+});
 
 test("load skips the footer of a single-column table, and reports a header repeated after 9,000 rows once", async () => {
   const ids = Array.from({ length: 9_000 }, (_, index) => `${index},name of ${index}\n`);
