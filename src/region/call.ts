@@ -11,6 +11,7 @@
 //   unreachable store's epoch is incremented, so that every region skips it. A transactional read that timed
 //   out tries another replica immediately.
 // - When no replica is left, `STALE` is returned, and the region is reloaded unless a read merely timed out.
+// - Requests that find the same region without a leader share one probe; see `outages.ts`.
 //
 // Invariants:
 // - Only transactional reads may be served by a follower. Every resend sets `is_retry_request`.
@@ -53,6 +54,7 @@ import {
   type RegionErrorContext,
   type RegionErrorName,
 } from "./failure/region_error.ts";
+import { type Outage, type Outages, PROBE_INTERVAL_MS } from "./outages.ts";
 import { ReplicaSelector, type ReplicaTarget } from "./replica/selector.ts";
 import { type RegionRequest, sendAttempt, type SenderOptions } from "./request.ts";
 import { STALE, type Stale } from "./stale.ts";
@@ -77,6 +79,8 @@ interface RetryDecision {
   readonly backedOff: boolean;
   /** The cache already has the new regions, so the lookup needs no backoff. */
   readonly hasRegions: boolean;
+  /** The request has waited during a shared outage, so the lookup needs only a minimal backoff. */
+  readonly hasWaited?: boolean;
 }
 
 /** The retry loop of one request to one region. */
@@ -84,16 +88,19 @@ export class RegionCall<I, O> {
   readonly #options: SenderOptions;
   readonly #args: RegionCallArgs<I, O>;
   readonly #selector: ReplicaSelector;
+  readonly #outages: Outages;
+  #outage: Outage | undefined;
   // Set after RegionNotFound from a follower: the leader is still tried, although the region is invalidated.
   #allowsInvalidRegion = false;
   #immediateRetries = 0;
   #attempts = 0;
 
-  constructor(options: SenderOptions, args: RegionCallArgs<I, O>) {
+  constructor(options: SenderOptions, args: RegionCallArgs<I, O>, outages: Outages) {
     const { settings, stores } = options;
     const { clock, random } = settings.environment;
     this.#options = options;
     this.#args = args;
+    this.#outages = outages;
     const isRead = args.request.command.mayReadReplica === true;
     this.#selector = new ReplicaSelector(args.region, {
       random,
@@ -111,12 +118,20 @@ export class RegionCall<I, O> {
     const target = this.#selector.adopt();
     const response = this.#accept(target, outcome);
     if (response !== undefined) return response.value;
-    return await this.#retryLoop(target, await this.#onFailure(target, outcome));
+    try {
+      return await this.#retryLoop(target, await this.#onFailure(target, outcome));
+    } finally {
+      this.#leaveOutage();
+    }
   }
 
   /** Starts with the replica that the selector picks. */
   async run(): Promise<O | Stale> {
-    return await this.#retryLoop(undefined, undefined);
+    try {
+      return await this.#retryLoop(undefined, undefined);
+    } finally {
+      this.#leaveOutage();
+    }
   }
 
   async #retryLoop(
@@ -212,6 +227,8 @@ export class RegionCall<I, O> {
     const { route, onServed } = request.options;
     const isStaleRead = route?.isStale === true;
     const isLeader = target.replica === this.#selector.leader;
+    // A follower's response says nothing about the leader, unless this request was waiting for one.
+    if (isLeader || this.#outage !== undefined) this.#outages.end(region.id);
     const prefersLeader = route?.mode === "prefer-leader";
     if (this.#attempts > 1 || isStaleRead || prefersLeader) {
       const { name: method } = request.command;
@@ -291,10 +308,13 @@ export class RegionCall<I, O> {
     if (isTimeout) this.#selector.suspect(target.replica);
     await this.#probe(target);
     const defersBackoff = this.#selector.readsReplicas;
+    if (!defersBackoff && (target.proxy ?? target.replica).peer.store.liveness !== "reachable") {
+      return await this.#onLeaderless(target, { reason: "tikvRPC", backoff: "tikvRPC", cause: error });
+    }
     if (defersBackoff) {
       target.replica.pending = { backoff: "tikvRPC", cause: error };
       this.#emitRetry("tikvRPC", target);
-    } else await this.#backOff("tikvRPC", error, target);
+    } else await this.#backOff("tikvRPC", error, { target });
     return {
       reason: "tikvRPC",
       next: "next-replica",
@@ -354,6 +374,9 @@ export class RegionCall<I, O> {
       if (rule.kind === "undetermined") operation.markUndetermined("in-flight");
       throw cause;
     }
+    if ((name === "notLeader" || name === "notLeaderHintUnreachable") && !this.#selector.readsReplicas) {
+      return await this.#onLeaderless(target, { reason: name, backoff: rule.backoff, cause });
+    }
     // A replica read tries another replica instead of waiting out a transient error on this one.
     const switchesReplica = rule.next === "same" && this.#selector.readsReplicas;
     let backedOff = false;
@@ -361,7 +384,7 @@ export class RegionCall<I, O> {
       if ((rule.defers === true || switchesReplica) && this.#selector.hasAlternative()) {
         replica.pending = { backoff: rule.backoff, cause };
       } else {
-        await this.#backOff(rule.backoff, cause, target);
+        await this.#backOff(rule.backoff, cause, { target });
         backedOff = true;
       }
     }
@@ -371,6 +394,44 @@ export class RegionCall<I, O> {
     const hasRegions = rule.hasRegions === true && !region.isValid &&
       !this.#options.regions.noteStaleEpoch(region);
     return { reason: name, next, cause, backedOff, hasRegions };
+  }
+
+  /** Backs off after an attempt that found no leader, and then probes further or waits for the prober. */
+  async #onLeaderless(
+    target: ReplicaTarget,
+    { reason, backoff, cause }: {
+      readonly reason: string;
+      readonly backoff: BackoffName | undefined;
+      readonly cause: unknown;
+    },
+  ): Promise<RetryDecision> {
+    const { region, operation } = this.#args;
+    const outage = this.#joinOutage();
+    // A prober with waiters spaces its attempts evenly, which finds the leader sooner at the same request rate.
+    const isPaced = outage.tryProbe(this) && outage.members > 1;
+    if (isPaced) {
+      await this.#backOff(backoff ?? "regionScheduling", cause, { target, maxMs: PROBE_INTERVAL_MS });
+    } else if (backoff !== undefined) await this.#backOff(backoff, cause, { target });
+    else this.#emitRetry(reason, target);
+    const backedOff = isPaced || backoff !== undefined;
+    if (outage.tryProbe(this)) {
+      return { reason, next: "next-replica", cause, backedOff, hasRegions: false, hasWaited: isPaced };
+    }
+    await outage.wait(operation, { regionId: region.id, cause });
+    // Start again, because what this request has learned about the replicas is outdated.
+    return { reason, next: "relocate", cause, backedOff: true, hasRegions: false, hasWaited: true };
+  }
+
+  #joinOutage(): Outage {
+    if (this.#outage?.isOver === true) this.#leaveOutage();
+    return this.#outage ??= this.#outages.join(this.#args.region.id);
+  }
+
+  #leaveOutage(): void {
+    if (this.#outage === undefined) return;
+    this.#outage.release(this);
+    this.#outages.leave(this.#args.region.id, this.#outage);
+    this.#outage = undefined;
   }
 
   #buildErrorContext(target: ReplicaTarget, error: RegionError): RegionErrorContext {
@@ -406,29 +467,54 @@ export class RegionCall<I, O> {
       const reason = this.#selector.state === "exhausted" ? "exhausted" : "invalid";
       this.#options.settings.observe({ type: "no-replica", regionId: region.id, reason });
     }
+    let hasWaited = decision?.hasWaited === true;
     if (decision?.next !== "relocate" && this.#selector.state === "exhausted") {
       const pending = this.#selector.maxPending();
       if (pending !== undefined) await this.#backOff(pending.backoff, pending.cause);
-      if (settings.allowForwarding === true && region.leader.store.liveness !== "reachable") {
+      if (await this.#waitForLeader(cause)) hasWaited = true;
+      else if (settings.allowForwarding === true && region.leader.store.liveness !== "reachable") {
         stores.invalidate(region.leader.store);
         region.reload = "on-access";
       } else if (!this.#selector.hasTimedOut) {
         regions.invalidate(region, this.#invalidReason());
       }
     }
-    if (decision?.hasRegions !== true) await this.#backOff("regionMiss", cause);
+    const isShared = (this.#outage?.members ?? 0) > 1;
+    const maxMs = hasWaited ? 1 : isShared ? PROBE_INTERVAL_MS : undefined;
+    if (decision?.hasRegions !== true) await this.#backOff("regionMiss", cause, { maxMs });
     return STALE;
+  }
+
+  /**
+   * Called when no replica is left. Waits if another request probes the region, or PD is watched for it.
+   * Returns false if this request must reload the region itself.
+   */
+  async #waitForLeader(cause: unknown): Promise<boolean> {
+    const { region, operation } = this.#args;
+    const isStoreDown = region.leader.store.liveness !== "reachable";
+    if (!isStoreDown && !this.#selector.leader.isNotLeader) return false;
+    const outage = this.#joinOutage();
+    if (!outage.tryProbe(this)) await outage.wait(operation, { regionId: region.id, cause });
+    else if (isStoreDown && this.#outages.size > 1 && this.#options.settings.allowForwarding !== true) {
+      await this.#outages.watch(outage, { region, operation, cause });
+    } else return false;
+    return true;
   }
 
   #invalidReason(): "no-leader" | "other" {
     return this.#selector.leader.isNotLeader ? "no-leader" : "other";
   }
 
-  async #backOff(name: BackoffName, cause: unknown, target?: ReplicaTarget): Promise<void> {
+  async #backOff(
+    name: BackoffName,
+    cause: unknown,
+    { target, maxMs }: { readonly target?: ReplicaTarget; readonly maxMs?: number | undefined } = {},
+  ): Promise<void> {
     const { region, operation } = this.#args;
     await operation.backoffs.wait(name, cause, {
       regionId: region.id,
       storeId: target?.replica.peer.storeId,
+      maxMs,
     });
   }
 

@@ -106,7 +106,7 @@ export interface SenderOptions {
     StoreCache,
     "onSendFailure" | "hasMoved" | "markNeedsCheck" | "invalidate" | "isSlow" | "markSlow" | "recordRead"
   >;
-  readonly loader: Pick<RegionLoader, "build">;
+  readonly loader: Pick<RegionLoader, "build" | "byRanges">;
   readonly api: ApiCodec;
   readonly clusterId: bigint;
   readonly settings: {

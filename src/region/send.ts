@@ -10,6 +10,7 @@ import type { Region } from "./cache/region.ts";
 import { isStale } from "./cache/store.ts";
 import { type RegionRequest, type RequestOptions, sendAttempt, type SenderOptions } from "./request.ts";
 import { type AttemptOutcome, RegionCall, type RegionCallArgs } from "./call.ts";
+import { Outages } from "./outages.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
 import type { Stale } from "./stale.ts";
 
@@ -21,9 +22,11 @@ export { STALE, type Stale } from "./stale.ts";
  */
 export class RegionSender {
   readonly #options: SenderOptions;
+  readonly #outages: Outages;
 
   constructor(options: SenderOptions) {
     this.#options = options;
+    this.#outages = new Outages(options);
   }
 
   /** Creates a request, applying the keyspace prefix to its keys. It can be resent to a different region. */
@@ -46,7 +49,7 @@ export class RegionSender {
   async send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | Stale> {
     const response = this.sendToLeader(region, request, operation);
     if (response === undefined) {
-      return await new RegionCall(this.#options, { region, request, operation }).run();
+      return await new RegionCall(this.#options, { region, request, operation }, this.#outages).run();
     }
     let result: O;
     try {
@@ -84,6 +87,7 @@ export class RegionSender {
     response: O,
   ): O | undefined {
     if (regionErrorOf(response, command) !== undefined) return undefined;
+    if (this.#outages.size > 0) this.#outages.end(region.id);
     // A response to this retry may determine the outcome of an earlier attempt.
     if (operation.isUndetermined) clearUndeterminedOnResponse(command, response, operation);
     if (command.quirks.returnsBucketsVersion) checkBucketsVersion(region, response);
@@ -92,7 +96,7 @@ export class RegionSender {
 
   /** Continues after a `sendToLeader()` that failed or was not accepted. */
   retry<I, O>(args: RegionCallArgs<I, O>, outcome: AttemptOutcome<O>): Promise<O | Stale> {
-    return new RegionCall(this.#options, args).resume(outcome);
+    return new RegionCall(this.#options, args, this.#outages).resume(outcome);
   }
 
   /** Replaces the `resourceGroupTag` callback with its result for this request. */

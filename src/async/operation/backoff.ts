@@ -2,6 +2,7 @@
 
 import type { ErrorKind, RetryCause, TikvErrorOptions } from "../../errors.ts";
 import { TikvError, TimeoutError } from "../../errors.ts";
+import { onAborted } from "../sync/abort.ts";
 import type { Random } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
 import type { Tracing } from "./tracing.ts";
@@ -150,6 +151,50 @@ export class Backoffer {
     this.#attempts.set(name, attempts + 1);
     this.#totalWaitMs += waitMs;
     this.#recordBackoff(name, waitMs, cause);
+  }
+
+  /**
+   * Waits for `until` instead of a delay, at most for `maxMs` and the remaining budget. Returns in time for a
+   * last attempt; after that attempt, it rejects as `wait()` does unless `until` resolves before the deadline.
+   */
+  async waitUntil(
+    name: BackoffName,
+    cause: unknown,
+    { until, maxMs = Infinity, regionId }: BackoffOptions & { readonly until: Promise<void> },
+  ): Promise<void> {
+    const { deadline, closing, tracing, onWait } = this.#options;
+    const { clock } = deadline;
+    const startedAt = clock.now();
+    const remainingMs = deadline.remainingMs();
+    // Twice the reserve, because a timer may fire early.
+    const isLast = remainingMs <= 2 * LAST_ATTEMPT_MS;
+    const timeLeftMs = isLast ? remainingMs - 1 : remainingMs - LAST_ATTEMPT_MS;
+    const limitMs = Math.max(0, Math.min(maxMs, timeLeftMs, this.#budgetMs - this.#totalWaitMs));
+    const stops: (() => void)[] = [];
+    const sleep = (): Promise<boolean> =>
+      new Promise((resolve, reject) => {
+        for (const signal of [deadline.token, closing]) {
+          if (signal?.aborted) return reject(signal.reason);
+          if (signal !== undefined) stops.push(onAborted(signal, () => reject(signal.reason)));
+        }
+        void until.then(() => resolve(true));
+        if (limitMs === Infinity) return;
+        const timer = clock.timer(limitMs, () => resolve(false));
+        stops.push(() => timer.cancel());
+      });
+    const isWoken =
+      await (tracing?.run("back-off", { attributes: { "tikv.reason": name }, work: sleep }) ?? sleep())
+        .finally(() => stops.forEach((stop) => stop()));
+    const waitMs = clock.now() - startedAt;
+    this.#totalWaitMs += waitMs;
+    this.#recordBackoff(name, Math.round(waitMs), cause);
+    onWait?.({
+      reason: name,
+      attempt: this.#stats.get(name)?.count ?? 1,
+      waitMs: Math.round(waitMs),
+      regionId,
+    });
+    if (!isWoken && isLast && limitMs >= timeLeftMs) throw this.#exhaustedError(name, cause);
   }
 
   /** The reason with the most backoff time, which explains a timeout better than the most recent reason. */
