@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { hasMajority, waitForMost } from "../async/sync/quorum.ts";
+import type { Deadline } from "../async/time/deadline.ts";
 import { attachToJsonDeep } from "../bytes/json_form.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import type { CoreLayers } from "./core_layers.ts";
 import type { ClientLayers } from "./layers.ts";
-import { TikvError } from "../errors.ts";
+import { kindOf, TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { runOperation } from "../observe/lifecycle.ts";
@@ -57,7 +59,7 @@ export interface WarmUpOptions extends CallOptions {
 export interface WarmUp {
   /** Number of regions in the ranges. */
   readonly regions: number;
-  /** Number of stores that lead those regions and responded to a probe. */
+  /** Number of stores that lead those regions and responded to a probe. A store that is much slower than most is not awaited. */
   readonly stores: number;
 }
 
@@ -72,34 +74,17 @@ export async function checkHealth(
   { options, defaults }: HealthCall<CallOptions>,
 ): Promise<Health> {
   checkCallOptions(options);
-  const { probe } = layers;
   const session = layers.anySession();
-  const pd = layers.pd();
   return await runOperation(session, { name: "health", options, defaults }, async ({ deadline }) => {
-    const { storeLivenessTimeoutMs, pdTimeoutMs } = session.settings;
-    const pdOptions = {
-      timeoutMs: Math.max(1, Math.min(deadline.remainingMs(), pdTimeoutMs)),
-      signal: deadline.signal,
-    };
-    const [members, stores] = await Promise.allSettled([pd.members(pdOptions), pd.stores(pdOptions)]);
-    // An abort or a closed client is not a cluster failure.
-    if (deadline.isAborted) throw deadline.signal?.reason;
-    if (session.closing.aborted) throw session.closing.reason;
-    const storeList = stores.status === "fulfilled" ? stores.value : [];
-    const memberList = members.status === "fulfilled" ? members.value : [];
-    const health = await Promise.all(storeList.map(async ({ id, address, state }) => ({
+    const { pd, stores } = await queryPd(layers, deadline);
+    const health = await Promise.all(stores.map(async ({ id, address, state }) => ({
       id,
       address,
       state,
-      liveness: await probe(address, deadline.within(storeLivenessTimeoutMs)),
+      liveness: await probeWithin(layers, address, deadline),
     })));
     return attachToJsonDeep({
-      pd: {
-        isReachable: members.status === "fulfilled",
-        leader: memberList.find((member) => member.isLeader)?.name,
-        members: memberList.length,
-        error: members.status === "rejected" ? members.reason : undefined,
-      },
+      pd,
       stores: health,
       cachedRegions: layers.regions().size,
       cachedRegionBytes: layers.regions().sizeBytes,
@@ -114,9 +99,14 @@ export async function checkReadiness(
 ): Promise<boolean> {
   const call = { timeoutMs: READINESS_TIMEOUT_MS, ...options };
   try {
-    const { pd, stores } = await checkHealth(layers, { options: call, defaults });
-    const reachableStores = stores.filter(({ liveness }) => liveness !== "unreachable");
-    return pd.isReachable && reachableStores.length * 2 > stores.length;
+    checkCallOptions(call);
+    const session = layers.anySession();
+    return await runOperation(session, { name: "health", options: call, defaults }, async ({ deadline }) => {
+      const { pd, stores } = await queryPd(layers, deadline);
+      return pd.isReachable && await hasMajority(
+        stores.map(async ({ address }) => await probeWithin(layers, address, deadline) !== "unreachable"),
+      );
+    });
   } catch (error) {
     // A closed client or a timeout counts as unhealthy.
     if (TikvError.is(error) && options?.signal?.aborted !== true) return false;
@@ -131,7 +121,6 @@ export async function loadRegions(
 ): Promise<WarmUp> {
   const { ranges: rangeInputs } = WARM_UP_SCHEMA.ofCall(options === undefined ? {} : options);
   const ranges = Array.from(rangeInputs ?? [{}], (range) => toRange(range));
-  const { probe } = layers;
   const session = layers.anySession();
   const regions = layers.regions();
   return await runOperation(session, { name: "warmUp", options, defaults }, async (operation) => {
@@ -148,14 +137,54 @@ export async function loadRegions(
         }
       }
     }
-    const { storeLivenessTimeoutMs } = session.settings;
-    const results = await Promise.all(
-      [...addresses].map((address) => probe(address, operation.deadline.within(storeLivenessTimeoutMs))),
-    );
-    return { regions: count, stores: results.filter((liveness) => liveness !== "unreachable").length };
+    let stores = 0;
+    const probes = Array.from(addresses, async (address) => {
+      const isReachable = await probeWithin(layers, address, operation.deadline) !== "unreachable";
+      if (isReachable) stores++;
+      return isReachable;
+    });
+    await waitForMost(probes, { clock: operation.deadline.clock, graceMs: WARM_UP_GRACE_MS });
+    return { regions: count, stores };
   });
 }
 
+async function queryPd(
+  layers: ClientLayers,
+  deadline: Deadline,
+): Promise<{ readonly pd: Health["pd"]; readonly stores: readonly Omit<StoreHealth, "liveness">[] }> {
+  const { settings, closing } = layers.anySession();
+  const pd = layers.pd();
+  const options = {
+    timeoutMs: Math.max(1, Math.min(deadline.remainingMs(), settings.pdTimeoutMs)),
+    signal: deadline.signal,
+  };
+  const [members, stores] = await Promise.allSettled([pd.members(options), pd.stores(options)]);
+  // An abort or a closed client is not a cluster failure.
+  if (deadline.isAborted) throw deadline.signal?.reason;
+  if (closing.aborted) throw closing.reason;
+  const memberList = members.status === "fulfilled" ? members.value : [];
+  return {
+    pd: {
+      isReachable: members.status === "fulfilled",
+      leader: memberList.find((member) => member.isLeader)?.name,
+      members: memberList.length,
+      error: members.status === "rejected" ? members.reason : undefined,
+    },
+    stores: stores.status === "fulfilled" ? stores.value : [],
+  };
+}
+
+/** Probes a store. One that has not responded by the deadline is unreachable. */
+async function probeWithin(layers: CoreLayers, address: string, deadline: Deadline): Promise<Liveness> {
+  try {
+    return await layers.probe(address, deadline.within(layers.anySession().settings.storeLivenessTimeoutMs));
+  } catch (error) {
+    if (!deadline.isAborted && kindOf(error) === "timeout") return "unreachable";
+    throw error;
+  }
+}
+
+const WARM_UP_GRACE_MS = 200;
 // Below the default probe timeout of Kubernetes, one second.
 const READINESS_TIMEOUT_MS = 800;
 const WARM_UP_SCHEMA = schema.call<WarmUpOptions>({ ranges: schema.any() });

@@ -2,6 +2,7 @@
 // Timestamp selection for stale reads: fixed staleness (`staleMs`) and bounded staleness (`maxStaleMs`).
 
 import type { Background } from "../../async/operation/background.ts";
+import { waitForMost } from "../../async/sync/quorum.ts";
 import type { Environment } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { Operation } from "../../async/operation/operation.ts";
@@ -140,7 +141,7 @@ export class SafeTsCache {
     return timestamps.reduce((min, ts) => min === 0n || ts < min ? ts : min, 0n);
   }
 
-  // Never rejects: a failure keeps the cached values.
+  // Resolves when most stores have responded. Never rejects: a failure keeps the cached values.
   #refresh(): Promise<void> {
     if (this.#refreshPromise !== undefined) return this.#refreshPromise;
     const { background, environment, observe } = this.#options;
@@ -148,7 +149,10 @@ export class SafeTsCache {
       const isStarted = background.start(SAFE_TS_TASK, async (signal) => {
         const deadline = Deadline.after(environment.clock, REFRESH_TIMEOUT_MS, signal);
         try {
-          await this.#fetchSafeTs(new Operation(SAFE_TS_TASK, { deadline, environment, observer: observe }));
+          await this.#fetchSafeTs(
+            new Operation(SAFE_TS_TASK, { deadline, environment, observer: observe }),
+            resolve,
+          );
         } catch (error) {
           if (signal.aborted) return;
           const message = "Failed to get safe timestamps from the stores; using cached values";
@@ -165,18 +169,20 @@ export class SafeTsCache {
     return refreshPromise;
   }
 
-  async #fetchSafeTs(operation: Operation): Promise<void> {
+  async #fetchSafeTs(operation: Operation, onUsable: () => void): Promise<void> {
     const { stores, load, environment } = this.#options;
     const startedAt = environment.clock.now();
     const targets = await stores(operation);
-    const samples = await Promise.all(targets.map(async (store): Promise<SafeTsSample[]> => {
+    const samples: SafeTsSample[] = [];
+    const loads = targets.map(async (store): Promise<boolean> => {
       try {
         const ts = await load(store, operation.fork());
         this.#emit(store, ts);
         // 0 means that no replica has a safe timestamp. A reserved timestamp is invalid.
-        return ts > 0n && ts < FIRST_RESERVED_TS
-          ? [{ labels: store.labels, ts: this.#raise(store.id, ts) }]
-          : [];
+        if (ts > 0n && ts < FIRST_RESERVED_TS) {
+          samples.push({ labels: store.labels, ts: this.#raise(store.id, ts) });
+        }
+        return true;
       } catch (error) {
         if (operation.deadline.isAborted) throw error;
         this.#options.observe({
@@ -185,11 +191,15 @@ export class SafeTsCache {
           address: store.address,
           result: "failed",
         });
-        return [];
+        return false;
       }
-    }));
-    this.#samples = samples.flat();
+    });
+    await waitForMost(loads, { clock: environment.clock, graceMs: STRAGGLER_GRACE_MS });
+    // A store that responds later still adds its sample.
+    this.#samples = samples;
     this.#refreshedAt = startedAt;
+    onUsable();
+    await Promise.all(loads);
   }
 
   #emit({ id: storeId, address }: SafeTsStore, ts: bigint): void {
@@ -222,6 +232,7 @@ const REFRESH_MS = 2_000;
 const MAX_AGE_MS = 10_000;
 /** The timeout of a refresh. Stores that miss it are excluded. */
 const REFRESH_TIMEOUT_MS = 2_000;
+const STRAGGLER_GRACE_MS = 20;
 
 const PREFETCH_TASK = "txn.staleTime";
 const PREFETCH_TIMEOUT_MS = 10_000;
