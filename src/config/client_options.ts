@@ -207,7 +207,8 @@ export interface ClientOptions {
   readonly closeTimeoutMs?: number | undefined;
   /**
    * Retries until `connectTimeoutMs` while no PD address accepts connections, for programs that may start
-   * before the cluster. Otherwise {@linkcode connect} fails immediately.
+   * before the cluster. Otherwise {@linkcode connect} fails immediately. Once PD responds, `connect()` always
+   * waits for a starting cluster to create its keyspaces.
    *
    * @default {false}
    */

@@ -218,6 +218,14 @@ export interface PlaygroundOptions {
    * @default the TiKV version implied by `version`
    */
   readonly storeVersion?: string | undefined;
+  /**
+   * Emulates the transient states of keyspaces. PD responds at once, but bootstrapping the cluster, creating
+   * `keyspaces` and enabling a new keyspace each take this long. PD 9 also hides a keyspace for this long after
+   * a region at its boundary splits.
+   *
+   * @default {0}
+   */
+  readonly pdLagMs?: number | undefined;
 }
 
 /** Key encoding options of `Playground` methods such as `split()`. */
@@ -283,6 +291,7 @@ export interface PlaygroundConfig {
   readonly version: PlaygroundVersion;
   readonly pdVersion: string;
   readonly storeVersion: string;
+  readonly pdLagMs: number;
 }
 
 export function resolveConfig(options: PlaygroundOptions): PlaygroundConfig {
@@ -352,6 +361,7 @@ export function resolveConfig(options: PlaygroundOptions): PlaygroundConfig {
     version,
     pdVersion: REPORTED_VERSIONS[version].pd,
     storeVersion: checkString("storeVersion", options.storeVersion) ?? REPORTED_VERSIONS[version].store,
+    pdLagMs: checkInteger("pdLagMs", options.pdLagMs ?? 0, { min: 0, max: 86_400_000 }),
     feedIntervalMs: checkInteger("feedIntervalMs", options.feedIntervalMs ?? 1_000, {
       min: 1,
       max: 86_400_000,
@@ -412,6 +422,7 @@ const OPTION_NAMES = optionNames<PlaygroundOptions>({
   feedIntervalMs: true,
   version: true,
   storeVersion: true,
+  pdLagMs: true,
 });
 const PORT_NAMES = optionNames<PlaygroundPorts>({
   pdPort: true,

@@ -16,6 +16,16 @@ export const TIKV_BASELINE: Capability = { server: "TiKV", name: "any use of the
 /** `unsupported`. */
 export const CHANGE_FEEDS: Capability = { server: "TiKV", name: "change feeds", since: ["7.5"] };
 
+/**
+ * Not checked. `locks.scan()` omits pessimistic locks that are only in memory, the default kind. Serializable
+ * transactions stay correct, but do not yield to a retry that has queued for a range.
+ */
+export const MEMORY_LOCK_SCANS: Capability = {
+  server: "TiKV",
+  name: "scans of in-memory pessimistic locks",
+  since: ["7.6"],
+};
+
 /** Expired locks are rolled back key by key. */
 export const REGION_ROLLBACK: Capability = {
   server: "TiKV",

@@ -5,8 +5,9 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { main } from "../../cli/tikv.ts";
-import { type Client, connect } from "../../mod.ts";
+import { type Client, connect, physicalMsOf } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
+import { poll } from "../../tools/cluster/poll.ts";
 import { interruptLater, temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, type Capability, contract, type Fixture } from "./backend.ts";
@@ -196,6 +197,8 @@ export function txnCliSuite(backend: Backend): void {
       const ts = await client.pd.timestamp();
       const cluster = clusterArgs.filter((arg) => arg !== "--txn");
       await client.pd.safePoints.setBarrier({ name: "forgotten", ts, ttlMs: Infinity });
+      // `--keep 0s` targets the start of the TSO's current tick, which must be after the barrier.
+      await poll("the TSO ticks", async () => physicalMsOf(await client.pd.timestamp()) > physicalMsOf(ts));
       try {
         assert.match(
           await tikvOk(...cluster, "gc", "--keep", "0s", "--wait-ms", "0"),
@@ -206,6 +209,30 @@ export function txnCliSuite(backend: Backend): void {
       } finally {
         await client.pd.safePoints.deleteBarrier("forgotten");
       }
+    },
+  );
+
+  cliContract(
+    backend,
+    "the advice of doctor removes a global barrier",
+    ["gc", "new-pd"],
+    async ({ clusterArgs, client }) => {
+      const { safePoints } = client.pd;
+      const ts = await client.pd.timestamp();
+      await safePoints.setBarrier({ name: "everywhere", ts, ttlMs: Infinity }, { isGlobal: true });
+      try {
+        const { blocker } = await client.gc(await client.pd.timestamp(), { waitMs: 0 });
+        assert.equal(
+          blocker,
+          `GlobalGCBarrier { BarrierID: "everywhere", BarrierTS: ${ts}, ExpirationTime: "<nil>" }`,
+        );
+        const { out } = await tikv(...clusterArgs, "doctor");
+        assert.match(out, /GC barrier everywhere \(global\).*blocks GC/);
+        assert.match(out, /deleteBarrier\(name, \{ isGlobal: true \}\)/);
+      } finally {
+        await safePoints.deleteBarrier("everywhere", { isGlobal: true });
+      }
+      assert.doesNotMatch((await tikv(...clusterArgs, "doctor")).out, /everywhere/);
     },
   );
 

@@ -104,7 +104,10 @@ export function gcVersionsSuite(backend: Backend): void {
       for (const [index, name] of names.entries()) {
         const { now, blocker } = await pd.safePoints.advanceTxnSafePoint(await pd.timestamp());
         assert.equal(now, timestamps[index], name);
-        assert.ok(blocker?.includes(name.slice(0, 2)), blocker);
+        // PD 9 quotes the name in ASCII.
+        const start = name.slice(0, 2);
+        const isQuoted = backend.lacks["new-pd"] === undefined;
+        assert.ok(blocker?.includes(isQuoted ? start.replace("é", "\\u00e9") : start), blocker);
         await pd.safePoints.deleteBarrier(name);
       }
       assert.deepEqual((await pd.safePoints.state()).barriers, []);

@@ -31,4 +31,6 @@ const INTRODUCTION =
   `The client supports TiKV and PD 7.5 and later. Where a feature needs a newer server, the client
 falls back, or fails immediately with kind \`unsupported\` and a message that names the version. It checks each store
 separately, so a feature becomes available region by region during a rolling upgrade, within \`storesRefreshMs\`.
+Development builds have reported 9.0.0-beta.2 since June 2025, but TiKV gained the features listed for that version
+only by March 2026. The client cannot detect older ones, so do not use those features with them.
 [Compatibility](compatibility.md) lists the versions that were run, and the features that depend on the API version.`;

@@ -360,7 +360,11 @@ async function checkGcState(
   { isTxn }: { readonly isTxn: boolean },
 ): Promise<Omit<Finding, "dialled" | "isGood">[]> {
   const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
-  const allBarriers = [...barriers, ...await fetchGlobalBarriers(client)];
+  const globalBarriers = (await fetchGlobalBarriers(client)).map((barrier) => ({
+    ...barrier,
+    isGlobal: true,
+  }));
+  const allBarriers = [...barriers.map((barrier) => ({ ...barrier, isGlobal: false })), ...globalBarriers];
   const nowMs = physicalMsOf(await client.pd.timestamp());
   const ageOf = (ts: Timestamp): number => Math.max(0, nowMs - physicalMsOf(ts));
   const blockingBarriers = allBarriers.filter(({ ts, ttlMs }) =>
@@ -380,14 +384,15 @@ async function checkGcState(
         ? "old versions accumulate: schedule GC, such as tikv gc --keep 24h --every 10m"
         : undefined,
     },
-    ...blockingBarriers.map(({ name, ts, ttlMs }) => ({
-      what: `GC barrier ${name}`,
+    ...blockingBarriers.map(({ name, ts, ttlMs, isGlobal }) => ({
+      what: `GC barrier ${name}${isGlobal ? " (global)" : ""}`,
       says: formatTime(ts),
       answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${formatDuration(ageOf(ts))} old, ${
         ttlMs === Infinity ? "never expires" : `expires in ${formatDuration(ttlMs)}`
       }`,
-      advice:
-        "GC cannot pass it: resume the job that set it, or delete it with pd.safePoints.deleteBarrier()",
+      advice: `GC cannot pass it: resume the job that set it, or delete it with pd.safePoints.deleteBarrier(${
+        isGlobal ? "name, { isGlobal: true }" : ""
+      })`,
     })),
   ];
 }

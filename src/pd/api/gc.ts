@@ -68,7 +68,7 @@ export interface PdSafePointAdvance {
   readonly before: Timestamp;
   /** The new safe point. */
   readonly now: Timestamp;
-  /** PD's description of the barrier that blocked the advance, if any. */
+  /** PD's description of the barrier that blocked the advance, if any. PD 9 escapes non-ASCII names. */
   readonly blocker: string | undefined;
 }
 

@@ -3,8 +3,8 @@
 import * as compact from "../../../gen/compact.ts";
 import { type KeyspaceMeta, KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import { TikvError } from "../../errors.ts";
-import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
-import type { PdCall, PdConnection, PdOperationRunner } from "../connection/connection.ts";
+import { hasPdMessage, isUnimplemented, PdError, waitBeforeRetry } from "../errors.ts";
+import type { PdCall, PdConnection, PdOperationCall, PdOperationRunner } from "../connection/connection.ts";
 import { checkNumber } from "../../config/checks.ts";
 import type { CallOptions } from "../../types.ts";
 import { MAX_KEYSPACE_ID } from "../../codec/keyspace.ts";
@@ -51,16 +51,8 @@ export class KeyspaceClient {
         this.#supportsLoadById = false;
       }
     }
-    const [first] = await this.page(id, 1, call);
+    const [first] = await loadPage(this.conn, { startId: id, limit: 1 }, call);
     return first?.id === id ? first : undefined;
-  }
-
-  /** Lists up to `limit` keyspaces in ID order, starting at `startId`. */
-  async page(startId: number, limit: number, call: PdCall): Promise<PdKeyspace[]> {
-    const startKeyspace = { case: "startId", value: startId } as const;
-    const request = { header: this.conn.header, startKeyspace, limit };
-    const response = await this.conn.call(compact.Keyspace_GetAllKeyspaces, request, call);
-    return response.keyspaces.map(keyspaceFromProto);
   }
 
   async update(id: number, state: PdKeyspaceState, call: PdCall): Promise<PdKeyspace> {
@@ -84,9 +76,9 @@ export class KeyspaceClient {
 export async function loadEnabledKeyspace(
   conn: PdConnection,
   name: string,
-  call: PdCall,
+  call: PdOperationCall,
 ): Promise<PdKeyspace> {
-  const keyspace = await keyspaceByName(conn, name, call);
+  const keyspace = await keyspaceByName(conn, { name, waitsForCreation: true }, call);
   if (keyspace?.state === "enabled") return keyspace;
   const detail = keyspace === undefined
     ? "it does not exist"
@@ -94,8 +86,71 @@ export async function loadEnabledKeyspace(
   throw new TikvError("keyspace-not-found", `Cannot use keyspace "${name}": ${detail}`);
 }
 
-function keyspaceByName(conn: PdConnection, name: string, call: PdCall): Promise<PdKeyspace | undefined> {
-  return loadIfExists(() => conn.call(compact.Keyspace_LoadKeyspace, { header: conn.header, name }, call));
+/**
+ * Looks up a keyspace by name. "Not found" from `LoadKeyspace` is not final (PD at a186e0cc):
+ *
+ * - PD creates the default and pre-allocated keyspaces when the first store bootstraps the cluster
+ *   (`bootstrapCluster` in `server/server.go`). They exist by that store's first heartbeat, or just after it.
+ * - PD 9 hides a keyspace while it knows no region that starts at one of its bounds, as after a split
+ *   (`CheckKeyspaceRegionBound` in `pkg/keyspace/keyspace.go`). Its listing has no such check.
+ *
+ * A new keyspace is disabled until its bounds are split; `waitsForCreation` waits for that too.
+ */
+async function keyspaceByName(
+  conn: PdConnection,
+  { name, waitsForCreation }: { readonly name: string; readonly waitsForCreation: boolean },
+  call: PdOperationCall,
+): Promise<PdKeyspace | undefined> {
+  const { operation } = call;
+  const isFinal = (keyspace: PdKeyspace | undefined): boolean =>
+    keyspace !== undefined && !(waitsForCreation && mayBeInCreation(keyspace));
+  for (let retries = 0;; retries++) {
+    const { header } = conn;
+    let keyspace = await loadIfExists(() => conn.call(compact.Keyspace_LoadKeyspace, { header, name }, call));
+    if (keyspace === undefined) {
+      // This call backs off until the cluster is bootstrapped.
+      const { stores } = await conn.call(compact.PD_GetAllStores, { header }, call);
+      const hasStarted = operation.waits.length === 0 && stores.some((store) => store.lastHeartbeat > 0n);
+      keyspace = await findInListing(conn, name, call);
+      if (keyspace === undefined && hasStarted) return undefined;
+      // PD is still waiting for the split, and will then enable the keyspace or delete it.
+      if (keyspace !== undefined) retries = 0;
+    }
+    if (isFinal(keyspace) || retries === MAX_CREATION_RETRIES) return keyspace;
+    const cause = new TikvError("region-unavailable", `PD has not finished creating keyspace "${name}"`);
+    await waitBeforeRetry(operation, cause);
+  }
+}
+
+/** Also true of a keyspace that was disabled in the second of its creation. */
+function mayBeInCreation({ state, createdAtSeconds, stateChangedAtSeconds }: PdKeyspace): boolean {
+  return state === "disabled" && stateChangedAtSeconds === createdAtSeconds;
+}
+
+async function findInListing(
+  conn: PdConnection,
+  name: string,
+  call: PdCall,
+): Promise<PdKeyspace | undefined> {
+  for (let startId = 0; startId <= MAX_KEYSPACE_ID;) {
+    const page = await loadPage(conn, { startId, limit: SEARCH_PAGE_SIZE }, call);
+    const keyspace = page.find((candidate) => candidate.name === name);
+    const last = page[SEARCH_PAGE_SIZE - 1];
+    if (keyspace !== undefined || last === undefined) return keyspace;
+    startId = last.id + 1;
+  }
+  return undefined;
+}
+
+/** Lists up to `limit` keyspaces in ID order, starting at `startId`. */
+async function loadPage(
+  conn: PdConnection,
+  { startId, limit }: { readonly startId: number; readonly limit: number },
+  call: PdCall,
+): Promise<PdKeyspace[]> {
+  const request = { header: conn.header, startKeyspace: { case: "startId", value: startId } as const, limit };
+  const response = await conn.call(compact.Keyspace_GetAllKeyspaces, request, call);
+  return response.keyspaces.map(keyspaceFromProto);
 }
 
 async function loadIfExists(
@@ -152,9 +207,16 @@ export class PdKeyspaces {
     this.#run = run;
   }
 
-  /** Looks up a keyspace by name, in any state; undefined if it does not exist. */
+  /**
+   * Looks up a keyspace by name, in any state; undefined if it does not exist. Waits for a cluster that is
+   * starting. An unknown name is confirmed by listing the keyspaces, with one request per 1,000.
+   */
   get(name: string, options: CallOptions = {}): Promise<PdKeyspace | undefined> {
-    return this.#run("pd.keyspaces.get", options, (call) => keyspaceByName(this.#client.conn, name, call));
+    return this.#run(
+      "pd.keyspaces.get",
+      options,
+      (call) => keyspaceByName(this.#client.conn, { name, waitsForCreation: false }, call),
+    );
   }
 
   /** Looks up a keyspace by ID, in any state; undefined if it does not exist. */
@@ -162,7 +224,10 @@ export class PdKeyspaces {
     return this.#run("pd.keyspaces.getById", options, (call) => this.#client.byId(checkKeyspaceId(id), call));
   }
 
-  /** Looks up an enabled keyspace; fails with `keyspace-not-found` if it is missing or in another state. */
+  /**
+   * Looks up an enabled keyspace, and waits for one that is being created. Fails with `keyspace-not-found` if
+   * it is missing or in another state.
+   */
   getEnabled(name: string, options: CallOptions = {}): Promise<PdKeyspace> {
     return this.#run(
       "pd.keyspaces.getEnabled",
@@ -178,7 +243,7 @@ export class PdKeyspaces {
       const page = await this.#run(
         "pd.keyspaces.list",
         options,
-        (call) => this.#client.page(pageStartId, PAGE_SIZE, call),
+        (call) => loadPage(this.#client.conn, { startId: pageStartId, limit: PAGE_SIZE }, call),
       );
       yield* page;
       const last = page.at(-1);
@@ -203,6 +268,10 @@ function checkKeyspaceId(id: number): number {
 }
 
 const PAGE_SIZE = 100;
+const SEARCH_PAGE_SIZE = 1_000;
+
+/** 1.5 to 3 s of backoff, for a keyspace that may be about to be created or enabled. */
+const MAX_CREATION_RETRIES = 6;
 
 /** In the order of `keyspacepb.KeyspaceState`. */
 const STATES: readonly PdKeyspaceState[] = ["enabled", "disabled", "archived", "tombstone"];

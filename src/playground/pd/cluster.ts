@@ -25,7 +25,7 @@ import {
 } from "../../../gen/pdpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
-import type { MemberState, StoreState } from "../state/cluster.ts";
+import type { Cluster, MemberState, StoreState } from "../state/cluster.ts";
 import {
   checkClusterId,
   errorHeader,
@@ -83,7 +83,7 @@ export function addClusterMethods(table: ServiceTable, scope: PdHandlerContext):
       const stats = cluster.heartbeats.latestStats(store);
       return create(GetStoreResponseSchema, {
         header: okHeader(cluster),
-        store: storeMessage(store, cluster.storeVersion),
+        store: storeMessage(cluster, store),
         ...(stats === undefined ? {} : { stats }),
       });
     },
@@ -91,19 +91,27 @@ export function addClusterMethods(table: ServiceTable, scope: PdHandlerContext):
   pdUnary(table, scope, method.getAllStores, {
     role: "leader",
     handler: ({ excludeTombstoneStores }) => {
+      if (!cluster.pdLag.isBootstrapped) {
+        const header = errorHeader(cluster, ErrorType.NOT_BOOTSTRAPPED, "cluster is not bootstrapped");
+        return create(GetAllStoresResponseSchema, { header });
+      }
       const stores = [...cluster.stores.values()];
       const listedStores = excludeTombstoneStores
         ? stores.filter(({ nodeState }) => nodeState !== "removed")
         : stores;
       return create(GetAllStoresResponseSchema, {
         header: okHeader(cluster),
-        stores: listedStores.map((store) => storeMessage(store, cluster.storeVersion)),
+        stores: listedStores.map((store) => storeMessage(cluster, store)),
       });
     },
   });
   pdUnary(table, scope, method.isBootstrapped, {
     role: "leader",
-    handler: () => create(IsBootstrappedResponseSchema, { header: okHeader(cluster), bootstrapped: true }),
+    handler: () =>
+      create(IsBootstrappedResponseSchema, {
+        header: okHeader(cluster),
+        bootstrapped: cluster.pdLag.isBootstrapped,
+      }),
   });
   pdUnary(table, scope, method.bootstrap, {
     role: "leader",
@@ -221,7 +229,7 @@ function memberMessage(member: MemberState, version: string): MessageInitShape<t
   };
 }
 
-function storeMessage(store: StoreState, version: string): MessageInitShape<typeof StoreSchema> {
+function storeMessage(cluster: Cluster, store: StoreState): MessageInitShape<typeof StoreSchema> {
   const states = {
     serving: { state: WireStoreState.Up, nodeState: NodeState.Serving },
     removing: { state: WireStoreState.Offline, nodeState: NodeState.Removing },
@@ -233,7 +241,8 @@ function storeMessage(store: StoreState, version: string): MessageInitShape<type
     peerAddress: store.address,
     statusAddress: store.statusAddress,
     ...states[store.nodeState],
-    version: store.version ?? version,
+    version: store.version ?? cluster.storeVersion,
+    lastHeartbeat: cluster.pdLag.firstHeartbeatNanos,
     labels: [...store.labels].map(([key, value]) => ({ key, value })),
   };
 }

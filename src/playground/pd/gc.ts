@@ -132,7 +132,7 @@ export function addGcMethods(table: ServiceTable, scope: PdHandlerContext): void
             header: header(),
             oldTxnSafePoint: oldSafePoint,
             newTxnSafePoint: newSafePoint,
-            blockerDescription: blocker === undefined ? "" : formatBarrier(blocker),
+            blockerDescription: blocker === undefined ? "" : formatBarrier(blocker, gc.globalBarriers()),
           };
         }),
       ),
@@ -317,8 +317,26 @@ function barrierInfo(
   return { barrierId: barrier.id, barrierTs: barrier.ts, ttlSeconds: cluster.gc.ttlSeconds(barrier) };
 }
 
-function formatBarrier({ id, ts }: GcBarrier): string {
-  return `GCBarrier { BarrierID: "${id}", BarrierTS: ${ts} }`;
+/** The `String()` methods of the barriers in PD's `pkg/storage/endpoint/gc_states.go`, on a PD in UTC. */
+function formatBarrier(barrier: GcBarrier, globalBarriers: readonly GcBarrier[]): string {
+  const { id, ts, expiresAt } = barrier;
+  const type = globalBarriers.includes(barrier) ? "GlobalGCBarrier" : "GCBarrier";
+  // Null beyond the range of `Date`.
+  const time: string | null = new Date(Number(expiresAt ?? NaN) * 1_000).toJSON();
+  const expiry = time?.replace("T", " ").replace(".000Z", " +0000 UTC") ?? "<nil>";
+  return `${type} { BarrierID: ${quoteAscii(id)}, BarrierTS: ${ts}, ExpirationTime: "${expiry}" }`;
+}
+
+/** Go's `%+q`. */
+function quoteAscii(text: string): string {
+  const escaped = text.replace(/[^ -~]|["\\]/gu, (character) => {
+    const letter = 'abfnrtv"\\'['\x07\b\f\n\r\t\v"\\'.indexOf(character)];
+    if (letter !== undefined) return `\\${letter}`;
+    const code = character.codePointAt(0) ?? 0;
+    const [prefix, digits] = code < 0x80 ? ["x", 2] : code < 0x1_0000 ? ["u", 4] : ["U", 8];
+    return `\\${prefix}${code.toString(16).padStart(digits, "0")}`;
+  });
+  return `"${escaped}"`;
 }
 
 /**

@@ -15,7 +15,7 @@ import { errorHeader, okHeader, type PdHandlerContext, pdUnary } from "./call.ts
 
 export function addKeyspaceMethods(table: ServiceTable, scope: PdHandlerContext): void {
   const { cluster } = scope;
-  const { keyspaces } = cluster;
+  const { keyspaces, pdLag } = cluster;
   const { method } = KeyspaceService;
   const notFoundResponse = () => ({ header: errorHeader(cluster, ErrorType.ENTRY_NOT_FOUND, NOT_FOUND) });
   const keyspaceResponse = (keyspace: Keyspace | undefined) =>
@@ -25,7 +25,11 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdHandlerContext)
 
   pdUnary(table, scope, method.loadKeyspace, {
     role: "leader",
-    handler: ({ name }) => create(LoadKeyspaceResponseSchema, keyspaceResponse(keyspaces.byName(name))),
+    handler: ({ name }) => {
+      const keyspace = pdLag.view(keyspaces.byName(name));
+      const isHidden = keyspace !== undefined && cluster.hidesKeyspace(keyspace.id);
+      return create(LoadKeyspaceResponseSchema, keyspaceResponse(isHidden ? undefined : keyspace));
+    },
   });
   if (cluster.version !== "8.5") {
     pdUnary(table, scope, method.loadKeyspaceByID, {
@@ -33,7 +37,7 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdHandlerContext)
       handler: ({ keyspace }) =>
         create(
           LoadKeyspaceResponseSchema,
-          keyspaceResponse(keyspaces.byId(keyspace.case === "id" ? keyspace.value : 0)),
+          keyspaceResponse(pdLag.view(keyspaces.byId(keyspace.case === "id" ? keyspace.value : 0))),
         ),
     });
   }
@@ -41,7 +45,9 @@ export function addKeyspaceMethods(table: ServiceTable, scope: PdHandlerContext)
     role: "leader",
     handler: ({ startKeyspace, limit }) => {
       const startId = startKeyspace.case === "startId" ? startKeyspace.value : 0;
-      const list = keyspaces.list(startId, limit).map(keyspaceMessage);
+      const list = keyspaces.list(startId, limit).flatMap((keyspace) => pdLag.view(keyspace) ?? []).map(
+        keyspaceMessage,
+      );
       return create(GetAllKeyspacesResponseSchema, { header: okHeader(cluster), keyspaces: list });
     },
   });

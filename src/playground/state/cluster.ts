@@ -21,6 +21,7 @@ import { checkMaxTs, type MaxTsAction, type MaxTsLimit } from "./max_ts_limit.ts
 import { MetaStorage } from "./meta_storage.ts";
 import type { WriteObserver } from "./observers.ts";
 import { TsoAllocator } from "./oracle.ts";
+import { PdLag } from "./pd_lag.ts";
 import { RawEngine } from "./raw_engine.ts";
 import { RawLog } from "./raw_log.ts";
 import { groupByStore, type Region, RegionMap } from "./regions.ts";
@@ -126,6 +127,7 @@ export interface ClusterOptions {
   readonly version: PlaygroundVersion;
   readonly pdVersion: string;
   readonly storeVersion: string;
+  readonly pdLagMs: number;
 }
 
 /** Call counts by RPC and server. */
@@ -172,6 +174,7 @@ export class Cluster {
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
   readonly oracle: TsoAllocator;
   readonly keyspaces: Keyspaces;
+  readonly pdLag: PdLag;
   readonly meta: MetaStorage = new MetaStorage();
   readonly resourceGroups: ResourceGroups = new ResourceGroups(this.meta);
   readonly services: Services;
@@ -241,6 +244,7 @@ export class Cluster {
       checkMaxTs: (update) => checkMaxTs(limit, update),
     });
     this.keyspaces = new Keyspaces(clock);
+    this.pdLag = new PdLag(clock, options.pdLagMs, this.regions);
     this.gc = new GcStates(clock);
     this.scheduling = new Scheduling(clock, options.replicas);
     this.flows = new Flows(clock);
@@ -425,16 +429,34 @@ export class Cluster {
    */
   addKeyspace(name: string, options: Parameters<Keyspaces["create"]>[1]): Keyspace {
     const keyspace = this.keyspaces.create(name, options);
+    this.pdLag.addKeyspace(keyspace.id);
     if (this.rules.version === "v2") this.splitKeyspace(keyspace.id);
     return keyspace;
   }
 
-  /** Splits at the raw and transactional bounds of a keyspace, as PD does on creation. */
+  /**
+   * Splits at the bounds of a keyspace, as PD does on creation. PD 8.5 uses the raw and transactional bounds;
+   * PD 9 only those of its `key-type` (`keyTypeToRegionBoundType` in `pkg/keyspace/util.go`).
+   */
   splitKeyspace(id: number): void {
-    for (const mode of ["raw", "txn"] as const) {
-      this.splitAt(encodeBytes(keyspacePrefix(mode, id)));
-      this.splitAt(encodeBytes(prefixEnd(keyspacePrefix(mode, id))));
-    }
+    const isRaw = this.scheduling.settings["pd-server"]?.["key-type"] === "raw";
+    const modes: readonly ClusterMode[] = this.version === "8.5" ? ["raw", "txn"] : [isRaw ? "raw" : "txn"];
+    for (const mode of modes) for (const bound of keyspaceBounds(mode, id)) this.splitAt(bound);
+  }
+
+  /**
+   * Whether `LoadKeyspace` of PD 9 hides a keyspace, because PD knows no region that starts at one of its
+   * bounds (`CheckKeyspaceRegionBound` in `pkg/keyspace/keyspace.go`).
+   */
+  hidesKeyspace(id: number): boolean {
+    if (this.version === "8.5" || this.rules.version !== "v2") return false;
+    const isKnown = (bound: Uint8Array): boolean => {
+      const startsAtBound = ({ start }: Region): boolean => compareBytes(start, bound) === 0;
+      const region = (this.#frozenRegions ?? [this.regions.byKey(bound)]).find(startsAtBound);
+      return region !== undefined && this.pdLag.knowsRegion(region.id);
+    };
+    // The bounds are those of the `key-type` at the keyspace's creation.
+    return !(["txn", "raw"] as const).some((mode) => keyspaceBounds(mode, id).every(isKnown));
   }
 
   /** Transfers a region's leader to the given store, or to the next running store that has a voter. */
@@ -545,6 +567,11 @@ export class Cluster {
 }
 
 const MODE_BYTES: Readonly<Record<ClusterMode, number>> = { raw: 0x72, txn: 0x78 };
+
+function keyspaceBounds(mode: ClusterMode, id: number): readonly Uint8Array[] {
+  const prefix = keyspacePrefix(mode, id);
+  return [encodeBytes(prefix), encodeBytes(prefixEnd(prefix))];
+}
 
 function keyspacePrefix(mode: ClusterMode, id: number): Uint8Array {
   return new Uint8Array([MODE_BYTES[mode], id >> 16, (id >> 8) & 0xff, id & 0xff]);

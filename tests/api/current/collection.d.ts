@@ -31,6 +31,7 @@ import type { TupleItem, TuplePrefix } from "./codec.d.ts";
 
 export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
   readonly prefix: Uint8Array;
+  readonly indexPrefix: Uint8Array;
   readonly codecs: {
     readonly key: K;
     readonly value: V;

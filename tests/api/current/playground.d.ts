@@ -275,6 +275,7 @@ export interface PlaygroundOptions {
   readonly feedIntervalMs?: number | undefined;
   readonly version?: PlaygroundVersion | undefined;
   readonly storeVersion?: string | undefined;
+  readonly pdLagMs?: number | undefined;
 }
 export interface PlaygroundPorts {
   readonly pdPort?: number | undefined;

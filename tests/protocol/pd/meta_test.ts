@@ -435,7 +435,7 @@ test("[PD-075] [KS-013] keyspaces are loaded by name, by ID and as a list", asyn
   };
   await list();
   assert.deepEqual(listedIds, records.map((_, id) => id));
-  assert.equal(cluster.callsOf("GetAllKeyspaces").filter(({ request }) => request.limit > 1).length, 3);
+  assert.equal(cluster.callsOf("GetAllKeyspaces").filter(({ request }) => request.limit === 100).length, 3);
   await pd.close();
 });
 

@@ -321,12 +321,12 @@ test("[KS-013] [PD-075] LoadKeyspace and LoadKeyspaceByID return ENTRY_NOT_FOUND
 });
 
 test("[KS-005] a keyspace has dedicated regions with encoded boundaries", async () => {
-  await using pd = await start({ apiVersion: "v2", keyspaces: ["orders"] });
+  await using pd = await start({ apiVersion: "v2", keyspaces: ["orders"], dataMode: "txn" });
   const { region } = await pd.call(method.getRegion, {
     regionKey: pd.cluster.encodeKey("k", { keyspace: "orders" }),
   });
   const encoded = (first: number, id: number) => Uint8Array.from([first, 0, 0, id, 0, 0, 0, 0, 0xfb]);
-  assert.deepEqual([region?.startKey, region?.endKey], [encoded(0x72, 1), encoded(0x72, 2)]);
+  assert.deepEqual([region?.startKey, region?.endKey], [encoded(0x78, 1), encoded(0x78, 2)]);
 });
 
 test("AllocID returns unique IDs from the same ID allocator as region IDs", async () => {
