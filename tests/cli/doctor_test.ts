@@ -10,6 +10,8 @@ import { Playground } from "../../src/playground/mod.ts";
 import { main } from "../../tools/tikv.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 interface Diagnosis {
   readonly code: number;
@@ -19,13 +21,28 @@ interface Diagnosis {
   readonly advice: readonly string[];
 }
 
-async function diagnose(pd: string, ...args: readonly string[]): Promise<Diagnosis> {
+type Diagnose = (pd: string, ...args: readonly string[]) => Promise<Diagnosis>;
+
+/** Registers a test. Some faults are diagnosed only when a check times out. */
+function doctorTest(title: string, body: (diagnose: Diagnose) => Promise<void>): void {
+  test(
+    title,
+    () =>
+      withGrowingTimeout(
+        1_500,
+        (timeoutMs) =>
+          body((pd, ...args) => runDoctor(["--pd", pd, "--timeout-ms", `${timeoutMs}`, ...args])),
+      ),
+  );
+}
+
+async function runDoctor(args: readonly string[]): Promise<Diagnosis> {
   const findings: { what: string; isGood: boolean; advice?: string }[] = [];
   const print = (text: string): Promise<void> => {
     findings.push(JSON.parse(text));
     return Promise.resolve();
   };
-  const code = await main(["--pd", pd, "--timeout-ms", "1500", "--json", ...args, "doctor"], print);
+  const code = await main(["--json", ...args, "doctor"], print);
   return {
     code,
     bad: findings.filter(({ isGood }) => !isGood).map(({ what }) => what),
@@ -54,36 +71,39 @@ async function withServer(server: Server, work: (address: string) => Promise<voi
   }
 }
 
-test("doctor diagnoses a PD address that points to a store, an HTTP server or an unresponsive port", async () => {
-  await using cluster = await Playground.start({ ports: {} });
-  const [pd = ""] = cluster.pdAddresses;
-  const store = cluster.stores()[0]?.address ?? "";
-  const pdChecks = ["PD as given"];
-  assertHint(
-    await diagnose(store),
-    pdChecks,
-    /^this is not PD, but perhaps a store .* port 2379 by default/,
-  );
-  assertHint(await diagnose(`${pd},${store}`), pdChecks, /^this is not PD, but perhaps a store/);
-  await withServer(createWebServer((_, response) => response.end("hello")), async (address) => {
+doctorTest(
+  "doctor diagnoses a PD address that points to a store, an HTTP server or an unresponsive port",
+  async (diagnose) => {
+    await using cluster = await Playground.start({ ports: {} });
+    const [pd = ""] = cluster.pdAddresses;
+    const store = cluster.stores()[0]?.address ?? "";
+    const pdChecks = ["PD as given"];
     assertHint(
-      await diagnose(address),
+      await diagnose(store),
       pdChecks,
-      /^another program listens there: .* port 2379 by default/,
+      /^this is not PD, but perhaps a store .* port 2379 by default/,
     );
-  });
-  for (const server of [createServer(() => {}), createServer((socket) => socket.destroy())]) {
-    await withServer(server, async (address) => {
+    assertHint(await diagnose(`${pd},${store}`), pdChecks, /^this is not PD, but perhaps a store/);
+    await withServer(createWebServer((_, response) => response.end("hello")), async (address) => {
       assertHint(
         await diagnose(address),
         pdChecks,
-        /^the port accepts connections but does not respond/,
+        /^another program listens there: .* port 2379 by default/,
       );
     });
-  }
-});
+    for (const server of [createServer(() => {}), createServer((socket) => socket.destroy())]) {
+      await withServer(server, async (address) => {
+        assertHint(
+          await diagnose(address),
+          pdChecks,
+          /^the port accepts connections but does not respond/,
+        );
+      });
+    }
+  },
+);
 
-test("doctor detects mismatches of API version, keyspace and cluster ID", async () => {
+doctorTest("doctor detects mismatches of API version, keyspace and cluster ID", async (diagnose) => {
   await using first = await Playground.start({ apiVersion: "v1", ports: {} });
   await using second = await Playground.start({ apiVersion: "v2", ports: {}, clusterId: 2n });
   const [v1 = "", v2 = ""] = [first, second].map((cluster) => cluster.pdAddresses[0]);
@@ -106,7 +126,7 @@ test("doctor detects mismatches of API version, keyspace and cluster ID", async 
   assertHint(await diagnose(`${v1},${v2}`), ["clusters"], /belong to different clusters/);
 });
 
-test("doctor --txn detects regions split at raw keys", async () => {
+doctorTest("doctor --txn detects regions split at raw keys", async (diagnose) => {
   await using cluster = await Playground.start({ dataMode: "raw", splitKeys: ["m"], ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   assert.equal((await diagnose(pd)).code, 0);
@@ -117,7 +137,7 @@ test("doctor --txn detects regions split at raw keys", async () => {
   );
 });
 
-test("doctor detects an --address-map that points to the wrong server", async () => {
+doctorTest("doctor detects an --address-map that points to the wrong server", async (diagnose) => {
   await using cluster = await Playground.start({ stores: 2, ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   const [first = "", second = ""] = cluster.stores().map(({ address }) => address);
@@ -135,17 +155,17 @@ test("doctor detects an --address-map that points to the wrong server", async ()
   );
 });
 
-test("[PD-014] doctor checks the TSO servers in microservice mode", async () => {
+doctorTest("[PD-014] doctor checks the TSO servers in microservice mode", async (diagnose) => {
   await using cluster = await Playground.start({ ports: {}, services: {} });
   const [pd = ""] = cluster.pdAddresses;
   assert.deepEqual(await diagnose(pd), { code: 0, bad: [], advice: [] });
   const [tso] = cluster.services.servers();
-  const map = `${tso?.address}=127.0.0.1:1`;
+  const map = `${tso?.address}=${await closedAddress()}`;
   const diagnosis = await diagnose(pd, "--address-map", map);
   assertHint(diagnosis, ["server of timestamps"], /is the target address in --address-map correct/);
 });
 
-test("doctor distinguishes a leaderless region from a store that is down", async () => {
+doctorTest("doctor distinguishes a leaderless region from a store that is down", async (diagnose) => {
   await using cluster = await Playground.start({ stores: 3, ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   await cluster.dropLeader("a");
@@ -160,7 +180,7 @@ test("doctor distinguishes a leaderless region from a store that is down", async
   );
 });
 
-test("doctor distinguishes the causes of TLS failures", async () => {
+doctorTest("doctor distinguishes the causes of TLS failures", async (diagnose) => {
   await using file = await temporaryFiles();
   const write = async (name: string, content: string): Promise<string> => {
     await writeFile(file(name), content);
@@ -215,7 +235,7 @@ test("doctor distinguishes the causes of TLS failures", async () => {
   );
 });
 
-test("doctor reports a region boundary at a raw key next to transactional data", async () => {
+doctorTest("doctor reports a region boundary at a raw key next to transactional data", async (diagnose) => {
   for (const key of ["user/ada", "user/zoe", undefined]) {
     await using cluster = await Playground.start({ stores: 1, ports: {} });
     const [pd = ""] = cluster.pdAddresses;

@@ -12,6 +12,7 @@ import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { fault, type Playground } from "../../src/playground/mod.ts";
 import { type CliResult, temporaryFiles } from "../helpers/command_line.ts";
 import { type CliFixture, startCliFixture } from "./fixture.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
 
 const GOLDEN = join(dirname(fileURLToPath(import.meta.url)), "golden");
 
@@ -215,7 +216,13 @@ test("load supports named columns, key templates and whole rows as values", asyn
 
 test("load --dry-run previews entries without connecting to a cluster", async () => {
   await using fixture = await Fixture.open();
-  const result = await fixture.load("a.csv", "key,value\na,1\nb,2\n", "--dry-run", "--pd", "127.0.0.1:1");
+  const result = await fixture.load(
+    "a.csv",
+    "key,value\na,1\nb,2\n",
+    "--dry-run",
+    "--pd",
+    await closedAddress(),
+  );
   assert.deepEqual(result, {
     code: 0,
     out: "key  value\n───  ─────\na    1\nb    2\n2 rows can be loaded; nothing is written",

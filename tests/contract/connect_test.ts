@@ -7,7 +7,7 @@ import { createServer, type Server } from "node:net";
 import { test } from "node:test";
 import { connect, type ConnectOptions, TikvError } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { closedPort } from "../helpers/network_faults.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { until } from "../helpers/until.ts";
 
@@ -36,10 +36,6 @@ async function listen(
   };
 }
 
-async function freeAddress(): Promise<string> {
-  return `127.0.0.1:${await closedPort()}`;
-}
-
 /** Asserts that connect() fails with one of the error kinds and leaks no timer. */
 async function connectFails(
   pd: string | string[],
@@ -61,7 +57,7 @@ async function connectFails(
 }
 
 test("[RAW-001] connect() to a closed port fails with an error that includes the port", async () => {
-  const address = await freeAddress();
+  const address = await closedAddress();
   const error = await connectFails(address, ["connection", "timeout"]);
   assert.ok(
     JSON.stringify([error.message, error.context, String(error.cause)]).includes(
@@ -122,7 +118,7 @@ test("connect() succeeds if only some PD addresses are reachable", async () => {
   const cluster = await Playground.start({ ports: {} });
   const environment = countingEnvironment();
   try {
-    const client = await connect([await freeAddress(), ...cluster.pdAddresses], { environment });
+    const client = await connect([await closedAddress(), ...cluster.pdAddresses], { environment });
     await client.raw.put("k", "v");
     await client.close();
     await assertNoTimers(environment);

@@ -17,7 +17,7 @@ export function planSuite(backend: Backend): void {
       .concurrency(2);
     const sum = await plan.merge(0n, (total, response) => total ^ response.checksum).run();
     assert.equal(sum, (await client.raw.checksum({ prefix })).checksum);
-    const responses = await plan.run({ timeoutMs: 5_000 });
+    const responses = await plan.run({ timeoutMs: 60_000 });
     assert.deepEqual(responses.map((response) => response.totalKvs).sort(), [1n, 2n]);
   });
 

@@ -135,3 +135,8 @@ export async function closedPort(): Promise<number> {
   const { listener } = await listenAndReserve((port) => Promise.resolve(port));
   return listener;
 }
+
+/** Returns `host:port` for a {@linkcode closedPort}. */
+export async function closedAddress(): Promise<string> {
+  return `127.0.0.1:${await closedPort()}`;
+}

@@ -11,6 +11,7 @@ import { serveKv } from "../../src/kv_connect/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { CACHE_DIR, installPackages, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
 
 const HERE = import.meta.dirname ?? ".";
 const ENV = { ...Deno.env.toObject(), DENO_KV_ACCESS_TOKEN: "a-long-secret", NO_COLOR: "1" };
@@ -102,7 +103,7 @@ test("tikv serve-kv reports a missing or invalid setting with the name of its en
       if (previousToken !== undefined) Deno.env.set("DENO_KV_ACCESS_TOKEN", previousToken);
     }
   };
-  const pd = "--pd=127.0.0.1:1";
+  const pd = `--pd=${await closedAddress()}`;
   assert.match(await run(undefined, pd), /needs DENO_KV_ACCESS_TOKEN in its environment/);
   assert.match(await run("short", pd), /DENO_KV_ACCESS_TOKEN is invalid: expected at least 12 characters/);
   assert.match(await run("a-long-secret"), /no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS/);

@@ -6,7 +6,6 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
-import net, { type AddressInfo } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
@@ -21,6 +20,7 @@ import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
 import { until } from "../helpers/until.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
 
 interface Nginx extends AsyncDisposable {
   readonly address: string;
@@ -35,10 +35,7 @@ async function startNginx(locations: string, { hasTls = false } = {}): Promise<N
   ) {
     await writeFile(file(name), pem);
   }
-  const probe = net.createServer().listen(0, "127.0.0.1");
-  await once(probe, "listening");
-  const address = `127.0.0.1:${(probe.address() as AddressInfo).port}`;
-  await once(probe.close(), "close");
+  const address = await closedAddress();
   const folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((tempName) =>
     `${tempName}_temp_path ${file(tempName)};`
   );

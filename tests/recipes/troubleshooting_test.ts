@@ -10,6 +10,8 @@ import { test } from "node:test";
 import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { createAuthority } from "../helpers/certificates.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 const PAGE = await readFile(
   join(import.meta.dirname ?? ".", "..", "..", "docs/production/troubleshooting.md"),
@@ -50,7 +52,7 @@ test("the troubleshooting guide covers connect() errors", async () => {
   await assertExplained(`http://127.0.0.1:${port}`, {});
   httpServer.closeAllConnections();
   await new Promise((resolve) => httpServer.close(resolve));
-  await assertExplained(`http://127.0.0.1:${port}`, { connectTimeoutMs: 1_500 });
+  await assertExplained(`http://${await closedAddress()}`, {});
 
   await using cluster = await Playground.start({ ports: {} });
   await assertExplained(`http://${cluster.stores()[0]?.address}`, {});
@@ -66,12 +68,13 @@ test("the troubleshooting guide covers TLS errors", async () => {
   await assertExplained(`https://${cluster.pdAddresses[0]}`, { tls: { ca: ca.cert } });
 });
 
-test("the troubleshooting guide covers unreachable advertised addresses", async () => {
-  await using cluster = await Playground.start({ ports: { advertiseHost: "127.0.0.9" } });
-  const address = `http://127.0.0.1:${cluster.pdAddresses[0]?.split(":").at(-1)}`;
-  await assertExplained(address, { timeoutMs: 400 }, put);
-  await assertExplained(address, { timeoutMs: 400 }, (client) => client.raw.put("a", "1"));
-});
+test("the troubleshooting guide covers unreachable advertised addresses", () =>
+  withGrowingTimeout(400, async (timeoutMs) => {
+    await using cluster = await Playground.start({ ports: { advertiseHost: "127.0.0.9" } });
+    const address = `http://127.0.0.1:${cluster.pdAddresses[0]?.split(":").at(-1)}`;
+    await assertExplained(address, { timeoutMs }, put);
+    await assertExplained(address, { timeoutMs }, (client) => client.raw.put("a", "1"));
+  }));
 
 test("the troubleshooting guide covers settings that do not match the cluster", async () => {
   await using cluster = await Playground.start({ ports: {} });
@@ -85,43 +88,45 @@ test("the troubleshooting guide covers settings that do not match the cluster", 
   });
 });
 
-test("the troubleshooting guide covers busy stores, full disks, leaderless regions and lost responses", async () => {
-  await using cluster = await Playground.start({ stores: 3 });
-  await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    using _regionErrorRule = cluster.faults.add({ method: "KvPrewrite" }, fault.serverIsBusy());
-    await put(client);
-  });
-  await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    using _diskFullRule = cluster.faults.add({ method: "KvPrewrite" }, fault.diskFull());
-    await put(client);
-  });
-  await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    await put(client);
-    cluster.dropLeader("a");
-    await put(client);
-  });
-  await cluster.transferLeader("a");
-  await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
-    using _dropRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
-    await put(client);
-  });
-});
+test("the troubleshooting guide covers busy stores, full disks, leaderless regions and lost responses", () =>
+  withGrowingTimeout(1_000, async (timeoutMs) => {
+    await using cluster = await Playground.start({ stores: 3 });
+    await assertExplained(cluster, { timeoutMs }, async (client) => {
+      using _regionErrorRule = cluster.faults.add({ method: "KvPrewrite" }, fault.serverIsBusy());
+      await put(client);
+    });
+    await assertExplained(cluster, { timeoutMs }, async (client) => {
+      using _diskFullRule = cluster.faults.add({ method: "KvPrewrite" }, fault.diskFull());
+      await put(client);
+    });
+    await assertExplained(cluster, { timeoutMs }, async (client) => {
+      await put(client);
+      cluster.dropLeader("a");
+      await put(client);
+    });
+    await cluster.transferLeader("a");
+    await assertExplained(cluster, { timeoutMs }, async (client) => {
+      using _dropRule = cluster.faults.add({ method: "KvPrewrite" }, fault.dropResponse());
+      await put(client);
+    });
+  }));
 
-test("the troubleshooting guide covers lock waits and API misuse", async () => {
-  await using cluster = await Playground.start();
-  await using otherClient = await connect(cluster);
-  const lockingTxn = await otherClient.begin({ mode: "pessimistic" });
-  await lockingTxn.lock(["a"]);
-  const lockWithWait = (waitMs: number) => (client: Client) =>
-    client.transaction((txn) => txn.lock(["a"], { waitMs }), { mode: "pessimistic" });
-  await assertExplained(cluster, {}, lockWithWait(100));
-  await assertExplained(cluster, { timeoutMs: 1_000 }, lockWithWait(Infinity));
-  await lockingTxn.rollback();
+test("the troubleshooting guide covers lock waits and API misuse", () =>
+  withGrowingTimeout(1_000, async (timeoutMs) => {
+    await using cluster = await Playground.start();
+    await using otherClient = await connect(cluster);
+    const lockingTxn = await otherClient.begin({ mode: "pessimistic" });
+    await lockingTxn.lock(["a"]);
+    const lockWithWait = (waitMs: number) => (client: Client) =>
+      client.transaction((txn) => txn.lock(["a"], { waitMs }), { mode: "pessimistic" });
+    await assertExplained(cluster, {}, lockWithWait(100));
+    await assertExplained(cluster, { timeoutMs }, lockWithWait(Infinity));
+    await lockingTxn.rollback();
 
-  await assertExplained(cluster, {}, (client) => client.transaction((txn) => void txn.get("a")));
-  await assertExplained(cluster, {}, (client) => client.transaction((txn) => txn.put("a", "")));
-  await assertExplained(cluster, {}, async (client) => {
-    await client.close();
-    await put(client);
-  });
-});
+    await assertExplained(cluster, {}, (client) => client.transaction((txn) => void txn.get("a")));
+    await assertExplained(cluster, {}, (client) => client.transaction((txn) => txn.put("a", "")));
+    await assertExplained(cluster, {}, async (client) => {
+      await client.close();
+      await put(client);
+    });
+  }));

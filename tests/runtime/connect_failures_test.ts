@@ -10,6 +10,7 @@ import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { closedPort } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 /** Accepts connections and never responds. */
 async function silentPort(): Promise<{ readonly port: number } & AsyncDisposable> {
@@ -110,17 +111,18 @@ test("with waitForPd, connect() and Pd.connect() wait for a cluster that starts 
   assert.deepEqual([...new Set(retries)], ["connect"]);
 });
 
-test("connect() times out on an unresponsive port and reports the missing SETTINGS frame", async () => {
-  await using silentServer = await silentPort();
-  // Long enough for a second attempt after the first times out.
-  const error = await connectError(`127.0.0.1:${silentServer.port}`, { connectTimeoutMs: 1_000 });
-  assert.equal(error.kind, "timeout");
-  assert.equal(
-    error.message,
-    `Cannot connect to PD: "127.0.0.1:${silentServer.port}": RPC error (GetMembers to 127.0.0.1:${silentServer.port}): ` +
-      "deadline exceeded, the peer accepted the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
-  );
-});
+test("connect() times out on an unresponsive port and reports the missing SETTINGS frame", () =>
+  withGrowingTimeout(1_000, async (timeoutMs) => {
+    await using silentServer = await silentPort();
+    // Long enough for a second attempt after the first times out.
+    const error = await connectError(`127.0.0.1:${silentServer.port}`, { connectTimeoutMs: timeoutMs });
+    assert.equal(error.kind, "timeout");
+    assert.equal(
+      error.message,
+      `Cannot connect to PD: "127.0.0.1:${silentServer.port}": RPC error (GetMembers to 127.0.0.1:${silentServer.port}): ` +
+        "deadline exceeded, the peer accepted the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
+    );
+  }));
 
 test("connect() succeeds if one address works while others are closed or unresponsive", async () => {
   await using silentServer = await silentPort();

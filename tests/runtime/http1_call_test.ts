@@ -9,10 +9,11 @@ import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import type { RpcError } from "../../src/rpc/grpc_status.ts";
 import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
-import { startBrokenTlsServer } from "../helpers/network_faults.ts";
+import { closedAddress, startBrokenTlsServer } from "../helpers/network_faults.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { usesEdgeTransport } from "../helpers/transports.ts";
 import { failureOf, wireOptions, withTransport } from "../helpers/wire.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };
 
@@ -42,12 +43,12 @@ async function withPeer(
 
 async function requestError(
   address: string,
-  options: { tls?: TransportTlsOptions; maxMessageBytes?: number } = {},
+  { timeoutMs, ...options }: { tls?: TransportTlsOptions; maxMessageBytes?: number; timeoutMs?: number } = {},
 ): Promise<RpcError> {
   let failure: RpcError | undefined;
   await withTransport(options, async (transport) => {
     failure = await failureOf(
-      transport.http?.({ address, kind: "pd" }, GET, wireOptions(500)) ?? assert.fail(),
+      transport.http?.({ address, kind: "pd" }, GET, wireOptions(timeoutMs)) ?? assert.fail(),
     );
   });
   return failure ?? assert.fail();
@@ -81,27 +82,26 @@ test("[KV-002] [PD-080] http() uses the client's certificates", async () => {
   }
 });
 
-test("[PD-080] the error for a missing or incomplete response reports whether the request may have been executed", async () => {
-  let closedAddress = "";
-  await withPeer(undefined, async (address) => {
-    closedAddress = address;
-    const timeoutError = await requestError(address);
-    assert.deepEqual([timeoutError.kind, timeoutError.isMaybeExecuted], ["timeout", true]);
-    assert.equal(timeoutError.message.includes("secret"), false);
-  });
-  const dialError = await requestError(closedAddress);
-  assert.deepEqual([dialError.kind, dialError.isMaybeExecuted], ["connection", false]);
-  for (const response of ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}", "\0\0\0\0"]) {
-    await withPeer(response, async (address) => {
-      const truncationError = await requestError(address);
-      assert.deepEqual(
-        [truncationError.kind, truncationError.isMaybeExecuted],
-        ["connection", true],
-        response,
-      );
+test("[PD-080] the error for a missing or incomplete response reports whether the request may have been executed", () =>
+  withGrowingTimeout(500, async (timeoutMs) => {
+    await withPeer(undefined, async (address) => {
+      const timeoutError = await requestError(address, { timeoutMs });
+      assert.deepEqual([timeoutError.kind, timeoutError.isMaybeExecuted], ["timeout", true]);
+      assert.equal(timeoutError.message.includes("secret"), false);
     });
-  }
-});
+    const dialError = await requestError(await closedAddress());
+    assert.deepEqual([dialError.kind, dialError.isMaybeExecuted], ["connection", false]);
+    for (const response of ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}", "\0\0\0\0"]) {
+      await withPeer(response, async (address) => {
+        const truncationError = await requestError(address);
+        assert.deepEqual(
+          [truncationError.kind, truncationError.isMaybeExecuted],
+          ["connection", true],
+          response,
+        );
+      });
+    }
+  }));
 
 test("[PD-080] a request is reported as possibly executed if TLS fails after the handshake", async () => {
   await using server = await startBrokenTlsServer();

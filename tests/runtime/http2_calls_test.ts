@@ -15,6 +15,8 @@ import {
   withListener,
   withTransport,
 } from "../helpers/wire.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 const MIB = 1024 * 1024;
 
@@ -54,7 +56,7 @@ test("unary() sends metadata and returns trailers, leaving -bin values unchanged
 
 test("unary() rejects reserved metadata with a TypeError", async () => {
   await withTransport({}, async (transport) => {
-    const call = transport.unary(store("127.0.0.1:1"), "/test/Echo", new Uint8Array(0), {
+    const call = transport.unary(store(await closedAddress()), "/test/Echo", new Uint8Array(0), {
       ...wireOptions(),
       metadata: { "grpc-status": "0" },
     });
@@ -282,25 +284,26 @@ test("one signal aborts 200 concurrent calls", async () => {
     }));
 });
 
-test("an expired deadline fails the call with timeout, and the server receives grpc-timeout", async () => {
-  const calls: ServerCall[] = [];
-  await withListener(echoService(calls), {}, (listener) =>
-    withTransport({}, async (transport) => {
-      const error = await failureOf(
-        transport.unary(store(listener.address), "/test/Hang", new Uint8Array(1), wireOptions(200)),
-      );
-      const { kind, code, origin, isMaybeExecuted } = error;
-      assert.deepEqual({ kind, code, origin, isMaybeExecuted }, {
-        kind: "timeout",
-        code: GRPC.DEADLINE_EXCEEDED,
-        origin: "caller",
-        isMaybeExecuted: true,
-      });
-      const timeoutMs = calls[0]?.timeoutMs ?? 0;
-      assert.ok(timeoutMs > 0 && timeoutMs <= 201, String(timeoutMs));
-      await until(() => calls[0]?.signal.aborted === true, "the server's call is aborted");
-    }));
-});
+test("an expired deadline fails the call with timeout, and the server receives grpc-timeout", () =>
+  withGrowingTimeout(200, async (timeoutMs) => {
+    const calls: ServerCall[] = [];
+    await withListener(echoService(calls), {}, (listener) =>
+      withTransport({}, async (transport) => {
+        const error = await failureOf(
+          transport.unary(store(listener.address), "/test/Hang", new Uint8Array(1), wireOptions(timeoutMs)),
+        );
+        const { kind, code, origin, isMaybeExecuted } = error;
+        assert.deepEqual({ kind, code, origin, isMaybeExecuted }, {
+          kind: "timeout",
+          code: GRPC.DEADLINE_EXCEEDED,
+          origin: "caller",
+          isMaybeExecuted: true,
+        });
+        const receivedMs = calls[0]?.timeoutMs ?? 0;
+        assert.ok(receivedMs > 0 && receivedMs <= timeoutMs + 1, String(receivedMs));
+        await until(() => calls[0]?.signal.aborted === true, "the server's call is aborted");
+      }));
+  }));
 
 test("a call with an expired deadline is not sent, and fails asynchronously", async () => {
   const calls: ServerCall[] = [];

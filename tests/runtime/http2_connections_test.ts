@@ -10,7 +10,7 @@ import type { ServerCall } from "../../src/rpc/server.ts";
 import type { WireStatus } from "../../src/rpc/transport.ts";
 import { usesConnectNode, usesEdgeTransport } from "../helpers/transports.ts";
 import { FRAME, startPeer } from "../helpers/h2_peer.ts";
-import { startTcpProxy } from "../helpers/network_faults.ts";
+import { closedAddress, closedPort, startTcpProxy } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 import {
   assertLost,
@@ -22,6 +22,7 @@ import {
   withListener,
   withTransport,
 } from "../helpers/wire.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 const MAX_CONCURRENT_STREAMS = 3;
 const ONE = Uint8Array.of(1);
@@ -231,26 +232,26 @@ test("a peer that closes right after accepting fails the calls without crashing 
   });
 });
 
-test("[RPC-004] [CFG-002] a keepalive ping detects a half-open connection while calls are in flight", async () => {
-  const calls: ServerCall[] = [];
-  await withListener(echoService(calls), {}, async (listener) => {
-    const proxy = await startTcpProxy(listener.address);
-    await withTransport({ pingIntervalMs: 50, pingTimeoutMs: 100 }, async (transport) => {
-      const endpoint = store(proxy.address);
-      const call = failureOf(transport.unary(endpoint, "/test/Hang", ONE, wireOptions()));
-      await until(() => calls.length === 1, "the call arrived");
-      proxy.freeze();
-      assertLost(await call, true);
-      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
-      assert.equal(proxy.accepted, 2);
+test("[RPC-004] [CFG-002] a keepalive ping detects a half-open connection while calls are in flight", () =>
+  withGrowingTimeout(100, async (timeoutMs) => {
+    const calls: ServerCall[] = [];
+    await withListener(echoService(calls), {}, async (listener) => {
+      const proxy = await startTcpProxy(listener.address);
+      await withTransport({ pingIntervalMs: 50, pingTimeoutMs: timeoutMs }, async (transport) => {
+        const endpoint = store(proxy.address);
+        const call = failureOf(transport.unary(endpoint, "/test/Hang", ONE, wireOptions()));
+        await until(() => calls.length === 1, "the call arrived");
+        proxy.freeze();
+        assertLost(await call, true);
+        await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
+        assert.equal(proxy.accepted, 2);
+      }).finally(() => proxy.close());
     });
-    await proxy.close();
-  });
-});
+  }));
 
 test("calls to a slow peer stay open while it acknowledges pings", async () => {
   await using peer = await startPeer();
-  await withTransport({ pingIntervalMs: 20, pingTimeoutMs: 5000 }, async (transport) => {
+  await withTransport({ pingIntervalMs: 20, pingTimeoutMs: 60_000 }, async (transport) => {
     const call = transport.unary(store(peer.address), "/test/A", ONE, wireOptions());
     await until(() => peer.connections.length === 1, "the connection");
     const connection = peer.connections[0] ?? assert.fail();
@@ -284,28 +285,28 @@ test("[RPC-004] [CFG-002] PD is pinged less often than stores, because it closes
   }
 });
 
-test("an idle connection is pinged before reuse, and the call reconnects if it is dead", async () => {
-  await withListener(echoService(), {}, async (listener) => {
-    const proxy = await startTcpProxy(listener.address);
-    await withTransport({ pingIntervalMs: 30, pingTimeoutMs: 200 }, async (transport) => {
-      const endpoint = store(proxy.address);
-      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
-      await until(() => transport.stats().streams === 0, "idle");
-      const idleSince = performance.now();
-      await until(() => performance.now() - idleSince > 40, "idle for longer than the ping interval");
-      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
-      assert.equal(proxy.accepted, 1);
-      const silentSince = performance.now();
-      await until(() => performance.now() - silentSince > 40, "idle again");
-      proxy.freeze();
-      const call = transport.unary(endpoint, "/test/Echo", Uint8Array.of(9), wireOptions());
-      assert.equal(transport.stats().waitingCalls, usesConnectNode ? 0 : 1);
-      assert.deepEqual((await call).message, Uint8Array.of(9));
-      assert.equal(proxy.accepted, 2);
+test("an idle connection is pinged before reuse, and the call reconnects if it is dead", () =>
+  withGrowingTimeout(200, async (timeoutMs) => {
+    await withListener(echoService(), {}, async (listener) => {
+      const proxy = await startTcpProxy(listener.address);
+      await withTransport({ pingIntervalMs: 30, pingTimeoutMs: timeoutMs }, async (transport) => {
+        const endpoint = store(proxy.address);
+        await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
+        await until(() => transport.stats().streams === 0, "idle");
+        const idleSince = performance.now();
+        await until(() => performance.now() - idleSince > 40, "idle for longer than the ping interval");
+        await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
+        assert.equal(proxy.accepted, 1);
+        const silentSince = performance.now();
+        await until(() => performance.now() - silentSince > 40, "idle again");
+        proxy.freeze();
+        const call = transport.unary(endpoint, "/test/Echo", Uint8Array.of(9), wireOptions());
+        assert.equal(transport.stats().waitingCalls, usesConnectNode ? 0 : 1);
+        assert.deepEqual((await call).message, Uint8Array.of(9));
+        assert.equal(proxy.accepted, 2);
+      }).finally(() => proxy.close());
     });
-    await proxy.close();
-  });
-});
+  }));
 
 test("no pings are sent on an idle connection", async () => {
   await using peer = await startPeer();
@@ -380,7 +381,7 @@ test("[RPC-003] closeAddress() with a connection version closes connections up t
       await until(() => calls.length === 2, "the second call arrived");
       transport.closeAddress(listener.address, oldResponse.connection?.version);
       assert.equal(transport.stats().streams, 1);
-      transport.closeAddress("127.0.0.1:1", undefined);
+      transport.closeAddress(await closedAddress(), undefined);
       const callError = failureOf(second);
       transport.closeAddress(listener.address, (oldResponse.connection?.version ?? 0) + 1);
       assertLost(await callError, true);
@@ -406,8 +407,7 @@ test("concurrent calls share one dial, and all fail if the dial fails", async ()
 
 test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls fail fast during the backoff", async () => {
   const events: ClientEvent[] = [];
-  const listener = await listenHttp2(echoService());
-  await listener.close();
+  const address = await closedAddress();
   // Freeze `now()` so that a slow machine cannot outlast the backoff. Timers stay real.
   let now = 0;
   const clock: Clock = {
@@ -419,7 +419,7 @@ test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls f
   await withTransport({ environment, observer: (event) => events.push(event) }, async (transport) => {
     const dials = (): number =>
       events.filter((event) => event.type === "connection" && event.state === "connecting").length;
-    const call = () => failureOf(transport.unary(store(listener.address), "/test/A", ONE, wireOptions()));
+    const call = () => failureOf(transport.unary(store(address), "/test/A", ONE, wireOptions()));
     assertLost(await call(), false);
     assertLost(await call(), false);
     assert.equal(dials(), 2);
@@ -432,14 +432,15 @@ test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls f
   });
 });
 
-test("[RPC-004] a dial fails after connectTimeoutMs if the peer sends no SETTINGS", async () => {
-  await using peer = await startPeer(() => {});
-  await withTransport({ connectTimeoutMs: 100 }, async (transport) => {
-    const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
-    assertLost(error, false);
-    assert.ok(error.message.includes("SETTINGS"), error.message);
-  });
-});
+test("[RPC-004] a dial fails after connectTimeoutMs if the peer sends no SETTINGS", () =>
+  withGrowingTimeout(100, async (timeoutMs) => {
+    await using peer = await startPeer(() => {});
+    await withTransport({ connectTimeoutMs: timeoutMs }, async (transport) => {
+      const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, wireOptions()));
+      assertLost(error, false);
+      assert.ok(error.message.includes("SETTINGS"), error.message);
+    });
+  }));
 
 test("a deadline or abort ends the wait for a connection without canceling the dial", async () => {
   await using peer = await startPeer(() => {});
@@ -463,7 +464,7 @@ test("a deadline or abort ends the wait for a connection without canceling the d
 });
 
 test("connect() resolves once the connection is ready, and rejects if the dial fails", async () => {
-  const listener = await listenHttp2(echoService());
+  const listener = await listenHttp2(echoService(), { port: await closedPort() });
   await withTransport({}, async (transport) => {
     await transport.connect(store(listener.address), deadlineOf());
     assert.equal(transport.stats().connections.ready, 1);

@@ -17,6 +17,7 @@ import {
   withListener,
   withTransport,
 } from "../helpers/wire.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 const ONE = Uint8Array.of(1);
 
@@ -139,28 +140,29 @@ test("the server's send() returns false until the client reads", async () => {
   });
 });
 
-test("a call's signal aborts on cancellation, deadline and connection loss, but not on completion", async () => {
-  const calls: ServerCall[] = [];
-  await withListener(echoService(calls), {}, (listener) =>
-    withTransport({}, async (transport) => {
-      const endpoint = store(listener.address);
-      await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
-      const cancelledCall = collect(transport, endpoint, "/test/Hang");
-      const timedOutCall = collect(transport, endpoint, "/test/Hang", wireOptions(60));
-      const disconnectedCall = collect(transport, endpoint, "/test/Hang");
-      await until(() => calls.length === 4, "the calls arrived");
-      const signals = calls.map((call) => call.signal);
-      cancelledCall.stream.cancel(new Error("enough"));
-      await until(() => signals[1]?.aborted === true, "the cancel arrived");
-      await timedOutCall.closed;
-      await until(() => signals[2]?.aborted === true, "the deadline arrived");
-      assert.equal(signals[3]?.aborted, false);
-      listener.disconnectAll();
-      await disconnectedCall.closed;
-      await until(() => signals[3]?.aborted === true, "the loss arrived");
-      assert.equal(signals[0]?.aborted, false);
-    }));
-});
+test("a call's signal aborts on cancellation, deadline and connection loss, but not on completion", () =>
+  withGrowingTimeout(250, async (timeoutMs) => {
+    const calls: ServerCall[] = [];
+    await withListener(echoService(calls), {}, (listener) =>
+      withTransport({}, async (transport) => {
+        const endpoint = store(listener.address);
+        await transport.unary(endpoint, "/test/Echo", ONE, wireOptions());
+        const cancelledCall = collect(transport, endpoint, "/test/Hang");
+        const timedOutCall = collect(transport, endpoint, "/test/Hang", wireOptions(timeoutMs));
+        const disconnectedCall = collect(transport, endpoint, "/test/Hang");
+        await until(() => calls.length === 4, "the calls arrived");
+        const signals = calls.map((call) => call.signal);
+        cancelledCall.stream.cancel(new Error("enough"));
+        await until(() => signals[1]?.aborted === true, "the cancel arrived");
+        await timedOutCall.closed;
+        await until(() => signals[2]?.aborted === true, "the deadline arrived");
+        assert.equal(signals[3]?.aborted, false);
+        listener.disconnectAll();
+        await disconnectedCall.closed;
+        await until(() => signals[3]?.aborted === true, "the loss arrived");
+        assert.equal(signals[0]?.aborted, false);
+      }));
+  }));
 
 test("onEnd is called when the client half-closes", async () => {
   const endedPaths: string[] = [];

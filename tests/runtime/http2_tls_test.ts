@@ -9,6 +9,7 @@ import { createAuthority } from "../helpers/certificates.ts";
 import { startPeer } from "../helpers/h2_peer.ts";
 import { until } from "../helpers/until.ts";
 import { echoService, failureOf, store, wireOptions, withListener, withTransport } from "../helpers/wire.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
 
 const authority = createAuthority("Cluster CA");
 const otherAuthority = createAuthority("Another CA");
@@ -166,15 +167,16 @@ test("[CFG-020] reload() is called for each connection, and a new CA takes effec
 });
 
 test("a call fails with kind tls and a cause if reload() throws or returns a certificate without a key", async () => {
+  const unusedAddress = await closedAddress();
   const readError = new Error("no such file");
-  const reloadError = await echoError("127.0.0.1:1", {
+  const reloadError = await echoError(unusedAddress, {
     reload: () => {
       throw readError;
     },
   });
   assert.equal(reloadError.kind, "tls");
   assert.equal(reloadError.cause, readError);
-  const missingKeyError = await echoError("127.0.0.1:1", { reload: () => ({ cert: client.cert }) });
+  const missingKeyError = await echoError(unusedAddress, { reload: () => ({ cert: client.cert }) });
   assert.equal(missingKeyError.kind, "tls");
   assert.ok(missingKeyError.cause instanceof TypeError);
 });

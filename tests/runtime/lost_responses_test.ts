@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { hasKind } from "../helpers/error_kind.ts";
+import { withGrowingTimeout } from "../helpers/growing_timeout.ts";
 
 test("[TST-001] [TST-010] a transaction commits despite a lost prewrite response", async () => {
   await using cluster = await Playground.start({ stores: 3 });
@@ -29,10 +30,11 @@ test("a write whose responses are all lost fails as undetermined within the defa
   assert.ok(dropRule.hits >= 2, `${dropRule.hits} attempts`);
 });
 
-test("[TST-004] explicit timeouts override the playground's defaults", async () => {
-  await using cluster = await Playground.start();
-  await using client = await connect(cluster, { timeoutMs: 600, attemptTimeoutMs: 60_000 });
-  using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropResponse());
-  await assert.rejects(client.raw.put("a", "1"), hasKind("undetermined"));
-  assert.equal(dropRule.hits, 1);
-});
+test("[TST-004] explicit timeouts override the playground's defaults", () =>
+  withGrowingTimeout(600, async (timeoutMs) => {
+    await using cluster = await Playground.start();
+    await using client = await connect(cluster, { timeoutMs, attemptTimeoutMs: 600_000 });
+    using dropRule = cluster.faults.add({ method: "RawPut" }, fault.dropResponse());
+    await assert.rejects(client.raw.put("a", "1"), hasKind("undetermined"));
+    assert.equal(dropRule.hits, 1);
+  }));

@@ -8,6 +8,7 @@ import { connect } from "../../mod.ts";
 import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority, type Identity } from "../helpers/certificates.ts";
 import { echoService, failureOf, store, wireOptions, withListener, withTransport } from "../helpers/wire.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
 
 const authority = createAuthority("Cluster CA");
 const server = authority.issue({ ips: ["127.0.0.1"] });
@@ -29,8 +30,9 @@ function derOf(pem: string): Uint8Array {
 }
 
 async function connectErrorMessage(tls: object): Promise<string> {
+  const unusedAddress = await closedAddress();
   // Nothing listens on this port, so a dial would produce a different error.
-  const error = await connect("https://127.0.0.1:1", { tls }).then(
+  const error = await connect(`https://${unusedAddress}`, { tls }).then(
     () => assert.fail("it connected"),
     (item) => item,
   );
@@ -212,10 +214,11 @@ test("[CFG-020] an invalid reload() result fails with an error that includes the
 });
 
 async function withTransportFailure(tls: TransportTlsOptions): Promise<string> {
+  const unusedAddress = await closedAddress();
   let message = "";
   await withTransport({ tls }, async (transport) => {
     const failure = await failureOf(
-      transport.unary(store("127.0.0.1:1"), "/test/Echo", Uint8Array.of(1), wireOptions()),
+      transport.unary(store(unusedAddress), "/test/Echo", Uint8Array.of(1), wireOptions()),
     );
     assert.equal(failure.kind, "tls");
     message = failure.message;

@@ -9,6 +9,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import { createConnectNodeTransport } from "../../src/rpc/connect_node/mod.ts";
 import { createHttp2Transport, type Http2TransportOptions } from "../../src/rpc/http2/transport.ts";
 import type { Transport } from "../../src/rpc/transport.ts";
+import { closedAddress } from "../helpers/network_faults.ts";
 
 /** Creates transports and counts the open ones. */
 class TransportFactory {
@@ -74,9 +75,10 @@ test("a transport instance stays open after its clients close", async () => {
 });
 
 test("connect() rejects a factory result that is not a transport", async () => {
+  const unusedAddress = await closedAddress();
   for (const factoryResult of [undefined, null, {}, Promise.resolve(5)]) {
     const transport = (() => factoryResult) as unknown as ConnectOptions["transport"];
-    await assert.rejects(connect("127.0.0.1:1", { transport }), {
+    await assert.rejects(connect(unusedAddress, { transport }), {
       name: "TypeError",
       message: /as "transport": expected an object with a method "unary"$/,
     });
@@ -89,7 +91,8 @@ if (isDeno) {
   test(
     "createConnectNodeTransport() fails in Deno before dialing",
     async () => {
-      await assert.rejects(connect("127.0.0.1:1", { transport: createConnectNodeTransport }), {
+      const unusedAddress = await closedAddress();
+      await assert.rejects(connect(unusedAddress, { transport: createConnectNodeTransport }), {
         kind: "unsupported",
         message: /Deno.*omit the option "transport"/,
       });

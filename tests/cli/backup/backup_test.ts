@@ -27,6 +27,7 @@ import {
 } from "../../helpers/backup_fixture.ts";
 import { type CliResult, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
 
 function numberedEntries(prefix: string, count: number): Record<string, string> {
   return Object.fromEntries(Array.from({ length: count }, (_, at) => [`${prefix}${1e5 + at}`, `v${at}`]));
@@ -267,7 +268,7 @@ test("--dry-run counts the differences and writes nothing", async () => {
 });
 
 test("backup and restore reject a URL as the directory, and --replace rejects an empty --prefix, --start or --end", async () => {
-  const at = ["--pd", "127.0.0.1:1"];
+  const at = ["--pd", await closedAddress()];
   for (const command of [[...at, "backup"], ["backup", "list"], [...at, "restore", "--until", "latest"]]) {
     assertExit(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
   }

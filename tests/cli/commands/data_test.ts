@@ -7,6 +7,7 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { createAuthority } from "../../helpers/certificates.ts";
 import { type CliResult, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 import { startCliFixture } from "../fixture.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
 
 const V2 = { stores: 2, apiVersion: "v2" } as const;
 
@@ -72,8 +73,6 @@ test("tikv doctor passes a healthy cluster and diagnoses API version and DNS err
   const unresolvedHostResult = await tikv(
     "--pd",
     "no-such-host.invalid:2379",
-    "--timeout-ms",
-    "500",
     "doctor",
   );
   assert.equal(unresolvedHostResult.code, 3);
@@ -92,7 +91,7 @@ test("tikv connects over TLS, and doctor reports a certificate name mismatch", a
       ports: { tls: { cert: identity.cert, key: identity.key } },
     });
     const pd = cluster.pdAddresses.join(",");
-    const result = await tikv("--pd", pd, "--tls-ca", ca, "--timeout-ms", "3000", "doctor");
+    const result = await tikv("--pd", pd, "--tls-ca", ca, "doctor");
     assert.equal(result.code, code, result.out + result.err);
     if (code !== 0) assert.match(result.out, /compare the name in the certificate/);
     const serverNameResult = await tikv(
@@ -109,13 +108,14 @@ test("tikv connects over TLS, and doctor reports a certificate name mismatch", a
 });
 
 test("tikv rejects invalid commands and options, with suggestions", async () => {
+  const unusedAddress = await closedAddress();
   const cases: readonly (readonly [args: readonly string[], pattern: RegExp])[] = [
-    [["--pd", "127.0.0.1:1", "gett", "a"], /unknown command "gett", did you mean "get"\?/],
-    [["--pd", "127.0.0.1:1", "get", "a", "--jsn"], /unknown option "--jsn", did you mean "--json"\?/],
-    [["--pd", "127.0.0.1:1", "scan", "--limit", "many"], /--limit is "many"/],
-    [["--pd", "127.0.0.1:1", "scan", "--keys", "base64"], /--keys is "base64"/],
-    [["--pd", "127.0.0.1:1", "get", "a", "--api-version", "3"], /--api-version is "3"/],
-    [["--pd", "root:pw@127.0.0.1:1", "get", "a"], /no authentication|user|password/i],
+    [["--pd", unusedAddress, "gett", "a"], /unknown command "gett", did you mean "get"\?/],
+    [["--pd", unusedAddress, "get", "a", "--jsn"], /unknown option "--jsn", did you mean "--json"\?/],
+    [["--pd", unusedAddress, "scan", "--limit", "many"], /--limit is "many"/],
+    [["--pd", unusedAddress, "scan", "--keys", "base64"], /--keys is "base64"/],
+    [["--pd", unusedAddress, "get", "a", "--api-version", "3"], /--api-version is "3"/],
+    [["--pd", `root:pw@${unusedAddress}`, "get", "a"], /no authentication|user|password/i],
   ];
   for (const [args, pattern] of cases) {
     const { code, err } = await tikv(...args);

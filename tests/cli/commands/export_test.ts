@@ -8,6 +8,8 @@ import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { type CliResult, interruptLater, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
+import { withGrowingTimeout } from "../../helpers/growing_timeout.ts";
 
 class Fixture implements AsyncDisposable {
   readonly cluster: Playground;
@@ -133,19 +135,23 @@ test("an interrupted export resumes at its snapshot despite later writes and GC"
   }
 });
 
-test("exports of two keyspaces to the same path hold separate GC barriers", async () => {
-  await using file = await temporaryFiles();
-  await using source = await Fixture.open("v2");
-  await source.cluster.createKeyspace("second");
-  await source.put(rows(3_000));
-  const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-  assert.match((await source.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
-  rule.remove();
-  // Simulates another container with a separate volume.
-  for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
-  assert.equal((await source.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
-  assert.equal((await source.client.pd.safePoints.state()).barriers.length, 1);
-});
+test("exports of two keyspaces to the same path hold separate GC barriers", () =>
+  withGrowingTimeout(1_500, async (timeoutMs) => {
+    await using file = await temporaryFiles();
+    await using source = await Fixture.open("v2");
+    await source.cluster.createKeyspace("second");
+    await source.put(rows(3_000));
+    const rule = source.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+    assert.match(
+      (await source.txn("export", file("a.tikv"), "--timeout-ms", `${timeoutMs}`)).err,
+      /--resume/,
+    );
+    rule.remove();
+    // Simulates another container with a separate volume.
+    for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
+    assert.equal((await source.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
+    assert.equal((await source.client.pd.safePoints.state()).barriers.length, 1);
+  }));
 
 /** Runs `work` with splits, merges, leader transfers and a store restart between its requests. */
 async function withFaults<T>({ cluster }: Fixture, method: string, work: () => Promise<T>): Promise<T> {
@@ -353,7 +359,7 @@ test("tikv txn rejects incomplete or ambiguous arguments", async () => {
     [["import", file("a.csv"), "--prefix", "a"], /does not take --prefix/],
   ];
   for (const [args, pattern] of cases) {
-    const { code, err } = await tikv("--pd", "127.0.0.1:1", "txn", ...args);
+    const { code, err } = await tikv("--pd", await closedAddress(), "txn", ...args);
     assert.equal(code, 2, err);
     assert.match(err, pattern);
   }

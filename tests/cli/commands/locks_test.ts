@@ -6,6 +6,7 @@ import { tikv } from "../../helpers/command_line.ts";
 import { leaveLock } from "../../helpers/orphan_locks.ts";
 import { until } from "../../helpers/until.ts";
 import { type CliFixture, startCliFixture } from "../fixture.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
 
 function start(): Promise<CliFixture> {
   return startCliFixture({ stores: 2, apiVersion: "v2", dataMode: "txn" }, { dataMode: "txn" });
@@ -51,7 +52,7 @@ test("tikv locks lists and explains locks, and resolves only those of finished t
 
 test("tikv locks rejects missing or extra arguments, such as a key that could be mistaken for a prefix", async () => {
   for (const args of [["user/"], ["explain"], ["resolve", "a"], ["explain", "a", "--prefix", "a"]]) {
-    const { code, err } = await tikv("--pd", "127.0.0.1:1", "locks", ...args);
+    const { code, err } = await tikv("--pd", await closedAddress(), "locks", ...args);
     assert.equal(code, 2, err);
     assert.match(err, /locks (?:takes|explain|resolve)/);
   }

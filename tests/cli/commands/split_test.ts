@@ -5,6 +5,7 @@ import { test } from "node:test";
 import type { Client } from "../../../mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
 import { startCliFixture } from "../fixture.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
 
 async function boundariesOf(client: Client): Promise<string[]> {
   return await Array.fromAsync(client.pd.regions({}), ({ start }) => new TextDecoder().decode(start));
@@ -70,7 +71,7 @@ test("tikv split rejects incomplete or conflicting arguments", async () => {
     ],
   ];
   for (const args of invalidArgs) {
-    const { code, err } = await tikv("--pd", "127.0.0.1:1", "split", ...args);
+    const { code, err } = await tikv("--pd", await closedAddress(), "split", ...args);
     assert.equal(code, 2, err);
   }
 });

@@ -12,21 +12,23 @@ import type { PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
 import { CommitFixture } from "../../helpers/commit_fixture.ts";
+import { withGrowingTimeout } from "../../helpers/growing_timeout.ts";
 
 const GIB = 2 ** 30;
 
-test("doctor fails on a store with a full disk, and a rejected write suggests doctor", async () => {
-  await using cluster = await Playground.start({ stores: 1, ports: {} });
-  const connectArgs = ["--pd", cluster.pdAddresses.join()];
-  cluster.fillDisk(1n);
-  const { code, out } = await tikv(...connectArgs, "doctor");
-  assert.equal(code, 3);
-  assert.match(out, /BAD +store 1 disk +0.00 of 100.0 GiB free +full/);
-  assert.match(
-    (await tikv(...connectArgs, "put", "--txn", "a", "1", "--timeout-ms", "3000")).err,
-    /disk is full.*tikv doctor/,
-  );
-});
+test("doctor fails on a store with a full disk, and a rejected write suggests doctor", () =>
+  withGrowingTimeout(1_000, async (timeoutMs) => {
+    await using cluster = await Playground.start({ stores: 1, ports: {} });
+    const connectArgs = ["--pd", cluster.pdAddresses.join()];
+    cluster.fillDisk(1n);
+    const { code, out } = await tikv(...connectArgs, "doctor");
+    assert.equal(code, 3);
+    assert.match(out, /BAD +store 1 disk +0.00 of 100.0 GiB free +full/);
+    assert.match(
+      (await tikv(...connectArgs, "put", "--txn", "a", "1", "--timeout-ms", `${timeoutMs}`)).err,
+      /disk is full.*tikv doctor/,
+    );
+  }));
 
 test("doctor warns of offline, busy and slow stores", async () => {
   await using cluster = await Playground.start({ stores: 3, ports: {} });

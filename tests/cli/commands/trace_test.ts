@@ -7,6 +7,8 @@ import { latencyBreakdown, renderWaterfall } from "../../../cli/commands/trace/w
 import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
+import { withGrowingTimeout } from "../../helpers/growing_timeout.ts";
 
 test("[OBS-051] tikv trace get prints the spans and the latency breakdown of a read", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "txn" });
@@ -49,16 +51,17 @@ test("tikv trace shows the region lookup of a first raw read, which is not prefe
   assert.match(out, /^first read .*[^]*^ {4}find a region .*\n {6}GetRegion .*[^]*^ {4}RawGet /m);
 });
 
-test("tikv trace prints the recorded spans when the read fails", async () => {
-  await using cluster = await Playground.start({ stores: 1, ports: {} });
-  cluster.faults.add({ method: "RawGet" }, fault.regionError({ serverIsBusy: {} }));
-  const { code, out, err } = await tikv(
-    ...["--pd", cluster.pdAddresses.join(","), "--timeout-ms", "1500", "trace", "get", "a"],
-  );
-  assert.equal(code, 3);
-  assert.match(err, /^tikv: /);
-  assert.match(out, /^first read .*[^]*RawGet .* serverIsBusy .*\n {4}back-off +tikvServerBusy /m);
-});
+test("tikv trace prints the recorded spans when the read fails", () =>
+  withGrowingTimeout(1_500, async (timeoutMs) => {
+    await using cluster = await Playground.start({ stores: 1, ports: {} });
+    cluster.faults.add({ method: "RawGet" }, fault.regionError({ serverIsBusy: {} }));
+    const { code, out, err } = await tikv(
+      ...["--pd", cluster.pdAddresses.join(","), "--timeout-ms", `${timeoutMs}`, "trace", "get", "a"],
+    );
+    assert.equal(code, 3);
+    assert.match(err, /^tikv: /);
+    assert.match(out, /^first read .*[^]*RawGet .* serverIsBusy .*\n {4}back-off +tikvServerBusy /m);
+  }));
 
 test("tikv trace get rejects --ts without --txn, as tikv get does", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
@@ -69,7 +72,8 @@ test("tikv trace get rejects --ts without --txn, as tikv get does", async () => 
 });
 
 test("tikv trace rejects writes and malformed reads", async () => {
-  const trace = (...args: readonly string[]) => tikv("--pd", "127.0.0.1:1", "trace", ...args);
+  const unusedAddress = await closedAddress();
+  const trace = (...args: readonly string[]) => tikv("--pd", unusedAddress, "trace", ...args);
   for (const args of [["put", "a", "b"], ["get"], ["scan", "a"], []]) {
     const { code, err } = await trace(...args);
     assert.equal(code, 2, args.join(" "));

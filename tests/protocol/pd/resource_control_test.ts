@@ -21,6 +21,7 @@ import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { encodeFields } from "../../../src/rpc/commands/context.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { unary } from "../../helpers/gen_client.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
 
 interface Fixture {
   readonly client: Client;
@@ -149,7 +150,10 @@ test("[RPC-026] [RC-007] [CFG-019] RU v2 is computed from the stores' counters a
     await clock.run(unary(cluster.connectOptions().transport, "pd-1.playground:2379", put, { key, value }));
     assert.equal(await clock.run(resourceGroups.unitVersion()), 2);
   });
-  await assert.rejects(connect("127.0.0.1:1", { resourceControl: { version2: { key: -1 } } }), RangeError);
+  await assert.rejects(
+    connect(await closedAddress(), { resourceControl: { version2: { key: -1 } } }),
+    RangeError,
+  );
 });
 
 test("[RC-007] RU v2 costs of a read and a write match client-go's default weights", async () => {

@@ -12,6 +12,7 @@ import {
   TransactionDetails,
 } from "../../../mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
 
 interface Fixture {
   readonly client: Client;
@@ -92,8 +93,9 @@ test("[REG-060] no traffic counts as cross-zone if the client has no zone", asyn
 });
 
 test("[CFG-033] an invalid zone, or one that conflicts with labels.zone, is rejected", async () => {
+  const unusedAddress = await closedAddress();
   const rejects = (options: object, kind: typeof TypeError | typeof RangeError): Promise<void> =>
-    assert.rejects(connect("127.0.0.1:1", options), kind);
+    assert.rejects(connect(unusedAddress, options), kind);
   await rejects({ zone: "" }, RangeError);
   await rejects({ zone: 1 }, TypeError);
   await rejects({ zone: "a", labels: { zone: "b" } }, TypeError);

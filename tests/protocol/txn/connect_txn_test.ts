@@ -10,6 +10,7 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { connectTxn, streamTransport, type TxnClient } from "../../../src/rpc/edge/mod.ts";
 import { socketDialer } from "../../helpers/transports.ts";
 import { until } from "../../helpers/until.ts";
+import { closedAddress } from "../../helpers/network_faults.ts";
 
 const text = (bytes: Uint8Array | undefined): string | undefined => bytes && new TextDecoder().decode(bytes);
 
@@ -84,7 +85,7 @@ test("connectTxn() rejects options that need the full client", async () => {
       message: new RegExp(`^Cannot use "${name}".* with connectTxn\\(\\): use connect\\(\\)$`),
     });
   }
-  await assert.rejects(connectTxn("127.0.0.1:1"), {
+  await assert.rejects(connectTxn(await closedAddress()), {
     name: "TypeError",
     message: /needs the option "transport"/,
   });

@@ -26,7 +26,7 @@ test("a session moves from connecting to ready to draining, and can close from a
 
 test("parseAddress() accepts host names, IPv4 and bracketed IPv6", () => {
   assert.deepEqual(parseAddress("tikv-0.tikv:20160"), { host: "tikv-0.tikv", port: 20160 });
-  assert.deepEqual(parseAddress("127.0.0.1:1"), { host: "127.0.0.1", port: 1 });
+  assert.deepEqual(parseAddress("10.0.0.1:1"), { host: "10.0.0.1", port: 1 });
   assert.deepEqual(parseAddress("[::1]:65535"), { host: "::1", port: 65_535 });
 });
 
