@@ -1,26 +1,42 @@
 // SPDX-License-Identifier: Apache-2.0
-// Import CPU time in a new Node process, and install size, compared with other database clients.
+// Start-up CPU time of the npm package in a new Node process, and its install size, as ratios to mongodb's.
+// The first transaction connects, reads a key, writes it and commits, on a playground and a MongoDB stub.
 //
-//   deno run -A bench/micro/import_time.ts [--runs 21]
+//   deno run -A bench/micro/import_time.ts [--runs 21] [--against TARBALL]
 
 import { mkdir, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
+import { Playground } from "../../src/playground/mod.ts";
 import { pack } from "../../tools/pack/pack.ts";
 import { runtimeBinary, VERSIONS } from "../../tools/runtimes.ts";
 import { aligned, median } from "../harness/table.ts";
+import { startMongodbStub } from "./mongodb_stub.ts";
 
-/** The entry points to import, by package. */
-const ENTRIES = {
-  "@tikv/client": ["", "/raw", "/codec", "/pd", "/proto", "/playground"],
-  "ioredis": [""],
-  "mongodb": [""],
+const MONGODB_VERSION = "7.10.0";
+
+/** By package, a transaction on the server at `url` with the imported module `library`. */
+const TRANSACTIONS = {
+  "@tikv/client": `const client = await library.connect(url);
+    await client.transaction(async (txn) => txn.put("key", await txn.get("key") ?? "value"));`,
+  "mongodb": `const client = await new library.MongoClient(url).connect();
+    const entries = client.db().collection("entries");
+    await client.startSession().withTransaction(async (session) => {
+      await entries.insertOne(await entries.findOne({ _id: "key" }, { session }) ?? { _id: "key" }, { session });
+    });`,
 } as const;
 
-/** The baseline packages and their versions. */
-const OTHERS = { ioredis: "6.1.0", mongodb: "7.10.0" } as const;
+interface Subject {
+  readonly label: string;
+  readonly name: keyof typeof TRANSACTIONS;
+  readonly folder: string;
+  readonly url: string;
+  /** For each run, the CPU milliseconds until the end of the import, and of the transaction. */
+  readonly samples: (readonly number[])[];
+}
 
 /** Runs a program and returns its stdout. */
 async function run(program: string, args: readonly string[], cwd: string): Promise<string> {
@@ -38,14 +54,16 @@ async function install(folder: string, specifier: string): Promise<void> {
   await run(await runtimeBinary("bun"), ["add", "--ignore-scripts", specifier], folder);
 }
 
-/** CPU time of one import in a new process, in milliseconds. */
-async function importMs(name: string, folder: string): Promise<number> {
-  const program = `const start = process.cpuUsage();
-    await import(${JSON.stringify(name)});
-    const { user, system } = process.cpuUsage(start);
-    console.log((user + system) / 1000);
+async function measure({ name, folder, url }: Subject): Promise<number[]> {
+  const program = `const url = ${JSON.stringify(url)}, start = process.cpuUsage();
+    const cpuMs = ({ user, system } = process.cpuUsage(start)) => (user + system) / 1000;
+    const library = await import(${JSON.stringify(name)});
+    const importMs = cpuMs();
+    ${TRANSACTIONS[name]}
+    console.log(JSON.stringify([importMs, cpuMs()]));
     process.exit();`;
-  return Number(await run(await runtimeBinary("node"), ["--input-type=module", "--eval", program], folder));
+  await writeFile(join(folder, "main.mjs"), program);
+  return JSON.parse(await run(await runtimeBinary("node"), ["main.mjs"], folder));
 }
 
 async function sizeMb(folder: string): Promise<number> {
@@ -55,40 +73,57 @@ async function sizeMb(folder: string): Promise<number> {
   return sizes.reduce((sum, { size }) => sum + size, 0) / 1e6;
 }
 
-/** Returns each figure with its ratios to the baselines. */
-function rows(what: string, figures: ReadonlyMap<string, number>): string[][] {
-  const others = Object.keys(OTHERS).map((name) => figures.get(name) ?? NaN);
-  return [...figures].map(([name, figure]) => [
-    `${name}: ${what}`,
-    figure.toFixed(1),
-    ...others.map((other) => (figure / other).toFixed(2)),
-  ]);
+async function figuresOf({ samples, folder }: Subject): Promise<number[]> {
+  const times = [0, 1].map((i) => median(samples.map((sample) => sample[i] ?? NaN)));
+  return [...times, await sizeMb(join(folder, "node_modules"))];
 }
 
 const { values } = parseArgs({
   args: process.argv.slice(2),
-  options: { runs: { type: "string", default: "21" } },
+  options: { runs: { type: "string", default: "21" }, against: { type: "string" } },
 });
 const runs = Number(values.runs);
 const root = await mkdtemp(join(tmpdir(), "tikv-import-"));
 try {
-  await install(join(root, "@tikv/client"), await pack(root));
-  for (const [name, version] of Object.entries(OTHERS)) await install(join(root, name), `${name}@${version}`);
-
-  const imports = Object.entries(ENTRIES).flatMap(([name, entries]) =>
-    entries.map((entry) => ({ name: `${name}${entry}`, folder: join(root, name), times: [] as number[] }))
-  );
-  // Interleaved, so that machine noise affects all packages equally.
-  for (let round = 0; round < runs; round++) {
-    for (const { name, folder, times } of imports) times.push(await importMs(name, folder));
+  const folder = join(root, "mongodb");
+  await install(folder, `mongodb@${MONGODB_VERSION}`);
+  await using stub = await startMongodbStub(createRequire(join(folder, "main.mjs"))("bson"));
+  await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
+  const baseline: Subject = {
+    label: `mongodb ${MONGODB_VERSION}`,
+    name: "mongodb",
+    folder,
+    url: stub.url,
+    samples: [],
+  };
+  const subjects = [baseline];
+  for (
+    const [label, tarball] of Object.entries({ "this checkout": await pack(root), "against": values.against })
+  ) {
+    if (tarball === undefined) continue;
+    const folder = join(root, label);
+    await install(folder, resolve(tarball));
+    subjects.push({ label, name: "@tikv/client", folder, url: cluster.pdAddresses.join(), samples: [] });
   }
 
-  const times = new Map(imports.map(({ name, times }) => [name, median(times)]));
-  const sizes = new Map<string, number>();
-  for (const name of Object.keys(ENTRIES)) sizes.set(name, await sizeMb(join(root, name, "node_modules")));
-  const head = ["", "figure", ...Object.keys(OTHERS).map((name) => `of ${name}`)];
-  console.log(`Node ${VERSIONS.node}, the median of ${runs} imports\n`);
-  console.log(aligned([head, ...rows("import, ms", times), ...rows("installed, MB", sizes)]));
+  // Interleaved, so that machine noise affects all packages equally.
+  for (let round = 0; round < runs; round++) {
+    for (const subject of subjects) subject.samples.push(await measure(subject));
+  }
+  if (stub.commits() !== runs) throw new Error(`mongodb committed ${stub.commits()} of ${runs} transactions`);
+
+  const base = await figuresOf(baseline);
+  const rows = [["", "import, ms", "through the first transaction, ms", "installed, MB"]];
+  for (const subject of subjects) {
+    const figures = await figuresOf(subject);
+    rows.push([
+      subject.label,
+      ...figures.map((figure, i) => `${figure.toFixed(1)} (${(figure / (base[i] ?? NaN)).toFixed(2)})`),
+    ]);
+  }
+  console.log(
+    `Node ${VERSIONS.node}, the median of ${runs} runs, with the ratio to mongodb\n\n${aligned(rows)}`,
+  );
 } finally {
   await rm(root, { recursive: true, force: true });
 }

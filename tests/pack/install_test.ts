@@ -7,6 +7,7 @@ import { copyFile, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { extract } from "tar";
 import { Playground } from "../../src/playground/mod.ts";
 import { markdownExamples } from "../../tools/docs/examples.ts";
 import { pack } from "../../tools/pack/pack.ts";
@@ -48,6 +49,27 @@ test("after npm install, the declarations compile, and the programs and the READ
   await consumer.assertRuns("oldestNode", "hello.js", /Ada/);
   await writeFile(join(consumer.folder, "old.cjs"), 'console.log(typeof require("@tikv/client").connect);');
   await consumer.assertRuns("oldestNode", "old.cjs", /^function$/m);
+});
+
+test("the root entry point loads few files, and tikv --help loads no client", async () => {
+  await extract({ file: tarball, cwd: folder });
+  const filesLoadedBy = async (entry: string): Promise<string[]> => {
+    const paths = new Set([join(folder, "package", "dist", entry)]);
+    const sources: string[] = [];
+    for (const path of paths) {
+      const source = await readFile(path, "utf8");
+      sources.push(source);
+      for (const [, file = ""] of source.matchAll(/^import .*"(\.[^"]+)";$/gm)) {
+        paths.add(join(path, "..", file));
+      }
+    }
+    return sources;
+  };
+  const root = await filesLoadedBy("index.js");
+  assert.ok(root.length <= 8, `${root.length} files`);
+  assert.deepEqual(["KvPrewrite", "file_kvrpcpb"].map((name) => root.join().includes(name)), [true, false]);
+  const help = (await filesLoadedBy("tikv.js")).join();
+  assert.deepEqual(["Exit codes", "KvPrewrite"].map((name) => help.includes(name)), [true, false]);
 });
 
 test("programs bundled from the npm package meet the same size limits as those bundled from the sources", async () => {

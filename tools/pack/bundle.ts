@@ -4,7 +4,8 @@
 
 import { readFile } from "node:fs/promises";
 import { basename, resolve } from "node:path";
-import type { Plugin, RolldownOptions } from "rolldown";
+import type { InputOptions, Plugin, RolldownOptions } from "rolldown";
+import { rootChunks, SEPARATE_ENUMS } from "./chunks.ts";
 import { declarationsOf } from "./declarations.ts";
 import type { NpmManifest } from "./manifest.ts";
 
@@ -50,19 +51,24 @@ async function bundle(): Promise<RolldownOptions & { output: object }> {
     [basename(file, ".js"), bun] as const
   );
   const programName = basename(bin.tikv, ".js");
-  return {
-    input: { ...Object.fromEntries(sources), [programName]: "./cli/program.ts" },
+  const common: InputOptions = {
     platform: "node",
     // Optional peer dependencies are installed by the user.
     external: Object.keys(peerDependencies ?? {}),
     tsconfig: false,
     treeshake: { moduleSideEffects: false },
     transform: { target: "es2022" },
-    plugins: [PURE_ENUMS, declarations(sources.map(([, source]) => source))],
+    plugins: [PURE_ENUMS, SEPARATE_ENUMS],
+  };
+  return {
+    ...common,
+    input: { ...Object.fromEntries(sources), [programName]: "./cli/program.ts" },
+    plugins: [common.plugins, declarations(sources.map(([, source]) => source))],
     output: {
       dir: "dist",
       cleanDir: true,
       format: "esm",
+      codeSplitting: { groups: await rootChunks(common) },
       banner: ({ name }) => name === programName ? `#!/usr/bin/env node\n${NOTICE}` : NOTICE,
       // A user's bundler needs the `@__PURE__` annotations to drop unused protobuf descriptors.
       comments: { annotation: true, jsdoc: false, legal: false },
