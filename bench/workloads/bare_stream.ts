@@ -60,8 +60,10 @@ export class BareStream {
     }, { deadline });
   }
 
-  static async open(address: string): Promise<BareStream> {
-    const transport = createHttp2Transport();
+  static async open(
+    address: string,
+    transport: Http2Transport = createHttp2Transport(),
+  ): Promise<BareStream> {
     await transport.connect({ address, kind: "store" }, Deadline.after(systemClock, 5_000));
     return new BareStream(transport, address);
   }
