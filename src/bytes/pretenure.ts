@@ -1,6 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
+// Allocations that V8 never pretenures.
+//
+// V8 tracks each object and array literal. If at least 100 of its instances were created since the last
+// scavenge and most survive, which a burst of concurrent calls causes, it allocates all later ones in the old
+// generation. Until the next full GC, each dead one then retains the young objects it refers to, such as a page
+// of rows. This can double the CPU time of a workload for the life of the process.
+//
+// Class instances, spread copies and `nonPretenuredArray()` are exempt. Use them where a per-call object
+// outlives an `await` and refers to results, or holds a closure of a transaction.
+// `--v8-flags=--no-allocation-site-pretenuring` in Deno shows how much a workload is affected.
 
-/** An empty array that V8 never pretenures; see "Allocation on hot paths" in docs/contributing/architecture.md. */
+/** An empty array that V8 never pretenures. */
 export function nonPretenuredArray<T>(): T[] {
   return EMPTY_TEMPLATE.slice();
 }

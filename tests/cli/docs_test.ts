@@ -21,14 +21,11 @@ const SECTIONS: Readonly<Record<string, (fixture: Fixture) => Promise<unknown>>>
   "Exports": ({ client }) => client.transaction((txn) => txn.put("order/1", "open")),
   "Changes": ({ client }) => client.transaction((txn) => txn.put("order/1", "open")),
   "Locks": ({ cluster }) => leaveLock(cluster, ["seat/1", "seat/12"]),
-  "Key history": ({ client }) => client.transaction((txn) => txn.put("seat/12", "Ada")),
-  "Spread a range": ({ client }) =>
+  "Administration": ({ client }) =>
     client.transaction((txn) => {
+      txn.put("seat/12", "Ada");
       for (let index = 0; index < 100; index++) txn.put(`job/${index}`, "waits");
     }),
-  "Monitoring": () => Promise.resolve(),
-  // Run GC first, so that the examples do not wait for safe point propagation.
-  "Garbage collection": async ({ client }) => client.gc(await client.pd.timestamp(), { waitMs: 0 }),
 };
 
 for (const [title, prepare] of Object.entries(SECTIONS)) {
