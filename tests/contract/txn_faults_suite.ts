@@ -99,7 +99,7 @@ export function txnFaultsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-075] [T-22] [ORA-006] [TXN-007] a crashed client's locks are not resolved before their TTL expires",
+    "[TXN-075] [ORA-006] [TXN-007] a crashed client's locks are not resolved before their TTL expires",
     {},
     async (fixture) => {
       await write(fixture, OLD);
@@ -184,7 +184,7 @@ export function txnFaultsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[T-06] 1PC falls back to 2PC if its region splits",
+    "1PC falls back to 2PC if its region splits",
     { needs: ["split"] },
     async (fixture) => {
       let splits = 0;
@@ -270,7 +270,7 @@ export function txnFaultsSuite(backend: Backend): void {
   for (const variant of ["cut", "cut-executed", "epoch-not-match"] as const satisfies readonly FaultName[]) {
     contract(
       backend,
-      `[TXN-077] [T-02] [TXN-079] a prewrite or commit is retried successfully after the "${variant}" fault`,
+      `[TXN-077] [TXN-079] a prewrite or commit is retried successfully after the "${variant}" fault`,
       { needs: ["faults", "split"] },
       async (fixture) => {
         await splitAt(fixture, "m", "y");
@@ -297,7 +297,7 @@ export function txnFaultsSuite(backend: Backend): void {
   for (const { commit, method, skip } of UNDETERMINED) {
     contract(
       backend,
-      `[T-01] [T-03] [TXN-096] an abort during ${method} #${
+      `[TXN-096] an abort during ${method} #${
         skip + 1
       } (${commit}) is undetermined, and resolve() returns the outcome`,
       { needs: ["faults", "split"] },

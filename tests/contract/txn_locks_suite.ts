@@ -84,7 +84,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-113] [T-32] waitMs bounds the lock wait, and 0 means no wait",
+    "[TXN-113] waitMs bounds the lock wait, and 0 means no wait",
     {},
     async (fixture) => {
       await write(fixture, { a: "1" });
@@ -175,7 +175,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-120] [T-36] a deadlock fails one transaction and reports the wait chain",
+    "[TXN-120] a deadlock fails one transaction and reports the wait chain",
     { needs: ["split"] },
     async (fixture) => {
       await splitAt(fixture, "m");

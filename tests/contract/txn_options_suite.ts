@@ -184,7 +184,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-051] [T-67] a write that exceeds a transaction limit throws and leaves the buffer intact",
+    "[TXN-051] a write that exceeds a transaction limit throws and leaves the buffer intact",
     {},
     async (fixture) => {
       const txn = await fixture.client.begin({ maxKeys: 2, maxEntryBytes: 1_000, maxTotalBytes: 1_500 });

@@ -105,7 +105,7 @@ export function txnPipelinedSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-135] [T-62] rolling back a small pipelined transaction removes all its locks",
+    "[TXN-135] rolling back a small pipelined transaction removes all its locks",
     { needs: ["split"] },
     async (fixture) => {
       await splitAt(fixture, "m");

@@ -52,7 +52,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-145] [T-58] getVersioned() is unsupported if stores do not return the commitTs",
+    "[TXN-145] getVersioned() is unsupported if stores do not return the commitTs",
     { needs: ["no-commit-ts"] },
     async (fixture) => {
       await write(fixture, { a: "1" });
@@ -248,7 +248,7 @@ export function txnReadsSuite(backend: Backend): void {
 export function txnGcReadsSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-012] [T-55] reads before the safe point fail with snapshot-too-old",
+    "[TXN-012] reads before the safe point fail with snapshot-too-old",
     { needs: ["gc"] },
     async (fixture) => {
       await write(fixture, { a: "1" });

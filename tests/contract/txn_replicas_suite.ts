@@ -215,7 +215,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[T-56] [TXN-151] a stale read does not see an abandoned prewrite",
+    "[TXN-151] a stale read does not see an abandoned prewrite",
     {},
     async (fixture) => {
       await write(fixture, { a: "1" });

@@ -67,7 +67,7 @@ export function txnStatementsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-121] [T-41] a statement that fails leaves neither writes nor locks",
+    "[TXN-121] a statement that fails leaves neither writes nor locks",
     {},
     async (fixture) => {
       await write(fixture, { a: "1" });

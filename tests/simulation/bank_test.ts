@@ -11,7 +11,7 @@ import { simulate, type Simulation } from "./simulation.ts";
 import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } from "./workers.ts";
 
 for (const mode of ["optimistic", "pessimistic", "mixed"] as const) {
-  test(`[T-01] [T-03] bank: transfers preserve the total balance (${mode})`, async () => {
+  test(`bank: transfers preserve the total balance (${mode})`, async () => {
     const stats = new OutcomeStats();
     const isDefaultSeeds = await forEachSeed(3, (seed) =>
       simulate(seed, {}, async (sim) => {

@@ -13,7 +13,7 @@ import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } fr
 
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "s", "z"];
 
-test("[T-01] [T-03] [T-21] random transactions read consistent snapshots, commit in order and report correct outcomes", async () => {
+test("random transactions read consistent snapshots, commit in order and report correct outcomes", async () => {
   const stats = new OutcomeStats();
   const isDefaultSeeds = await forEachSeed(6, (seed) =>
     simulate(seed, {}, async (sim) => {

@@ -11,7 +11,7 @@ import { OutcomeStats, randomOptions, runWorkers } from "./workers.ts";
 const COUNTERS = ["c", "k"];
 
 for (const readMethod of ["get()", "getForUpdate()"] as const) {
-  test(`[T-01] lost update: a counter equals the number of committed increments (${readMethod})`, async () => {
+  test(`lost update: a counter equals the number of committed increments (${readMethod})`, async () => {
     const stats = new OutcomeStats();
     const isDefaultSeeds = await forEachSeed(3, (seed) =>
       simulate(seed, {}, async (sim) => {

@@ -97,7 +97,7 @@ for (const commit of ["1pc", "async"] as const) {
   for (const causalConsistency of [false, true]) {
     const name = causalConsistency ? "may be ordered before" : "is ordered after";
     const titleSuffix = causalConsistency ? " with causal consistency" : "";
-    test(`[T-10] [TXN-092] a commit ${name} an unrelated commit that returned earlier (${commit}${titleSuffix})`, async () => {
+    test(`[TXN-092] a commit ${name} an unrelated commit that returned earlier (${commit}${titleSuffix})`, async () => {
       const clock = new ManualClock();
       await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];

@@ -87,7 +87,7 @@ test("[TXN-183] gc() resolves and counts locks in many regions concurrently", ()
     for (const txn of txns) await txn.rollback();
   }));
 
-test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a page boundary", () =>
+test("[TXN-183] locks.scan() groups the shared locks of a key, even at a page boundary", () =>
   withCluster(async (client) => {
     const leadingKeys = Array.from({ length: 1_020 }, (_, index) => `a${1_000 + index}`);
     const holder = await client.begin({ mode: "pessimistic" });

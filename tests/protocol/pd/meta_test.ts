@@ -332,7 +332,7 @@ test("store() includes the stats of the store's last heartbeat", async () => {
   await pd.close();
 });
 
-test("[TRAP-48] store() returns undefined for an unknown store ID, and throws other UNKNOWN errors", async () => {
+test("store() returns undefined for an unknown store ID, and throws other UNKNOWN errors", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["GetStore"] = () => ({ errorType: "UNKNOWN", text: "invalid store ID 5, not found" });
   assert.equal(await clock.run(pd.store(5n)), undefined);
@@ -467,7 +467,7 @@ test("[PD-075] setState() moves a keyspace to another state", async () => {
   await pd.close();
 });
 
-test("[TRAP-37] a keyspace with an API V3 identity is unsupported", async () => {
+test("a keyspace with an API V3 identity is unsupported", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["LoadKeyspace"] = () => ({
     keyspace: { keyspace: { case: "keyspaceIdentity", value: {} }, name: "v3" },

@@ -25,7 +25,7 @@ test("[PD-031] concurrent callers share one TSO request", async () => {
   await pd.close();
 });
 
-test("[PD-032] [ORA-001] [TRAP-24] the timestamp in a TSO response is the largest of its batch", async () => {
+test("[PD-032] [ORA-001] the timestamp in a TSO response is the largest of its batch", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.onTso = () => ({ timestamp: { physical: 1_234_567n, logical: 10n } });
   const timestamps = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
@@ -147,7 +147,7 @@ test("[PD-032] out-of-range physical or logical parts are a protocol error", asy
   await pd.close();
 });
 
-test("[PD-039] [TRAP-24] a timestamp that regresses is never returned", async () => {
+test("[PD-039] a timestamp that regresses is never returned", async () => {
   const { clock, cluster, pd, events } = await pdSetup();
   const first = await clock.run(pd.timestamp());
   const physical = BigInt(physicalMsOf(first));
@@ -256,7 +256,7 @@ test("[PD-034] a batch that times out closes the stream and is resent to the new
   await pd.close();
 });
 
-test("[TRAP-25] [PD-042] [ORA-002] one caller's timeout or abort does not affect the others in its batch", async () => {
+test("[PD-042] [ORA-002] one caller's timeout or abort does not affect the others in its batch", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ pd: { pdTimeoutMs: 3_000 } });
   await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");

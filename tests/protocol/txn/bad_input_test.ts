@@ -121,7 +121,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   }
 }
 
-test("[TXN-033] [T-74] writing an empty value throws a RangeError, even if a codec produced the value", async () => {
+test("[TXN-033] writing an empty value throws a RangeError, even if a codec produced the value", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "old")));
@@ -193,7 +193,7 @@ const TOO_LARGE:
   ];
 
 for (const [name, options, write] of TOO_LARGE) {
-  test(`[TXN-051] [T-67] exceeding the limit on ${name} rejects the write and leaves the transaction usable`, async () => {
+  test(`[TXN-051] exceeding the limit on ${name} rejects the write and leaves the transaction usable`, async () => {
     await using fixture = await startClientFixture();
     const { client, run } = fixture;
     const txn = await run(client.begin(options));
@@ -292,7 +292,7 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
   assert.equal(await fixture.valueOf("k"), "committed");
 });
 
-test("[T-73] [TXN-061] writes and rollback are rejected during a commit", async () => {
+test("[TXN-061] writes and rollback are rejected during a commit", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -353,7 +353,7 @@ test("[TXN-052] concurrent statements fail the transaction with a misuse error",
   assert.equal(await fixture.valueOf("a"), undefined);
 });
 
-test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects another transaction's savepoint", async () => {
+test("[TXN-053] rollbackTo() undoes a same-length overwrite and rejects another transaction's savepoint", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const other = await run(client.begin());

@@ -42,7 +42,7 @@ test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both ar
   assert.equal(regions.sent.length, 2);
 });
 
-test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried after a split", async () => {
+test("[TXN-153] firstAttemptTimeoutMs does not apply to batches retried after a split", async () => {
   let isSplit = false;
   const { snapshot, clock, regions } = scriptedFixture((sent) => {
     if (isSplit) return { ...EMPTY_RESPONSE, pairs: keysOf(sent).map((key) => pair(key)) };
@@ -58,7 +58,7 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried a
   assert.deepEqual(limits, [50, undefined, undefined]);
 });
 
-test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not to its retries", async () => {
+test("[TXN-153] firstAttemptTimeoutMs applies to each scan page but not to its retries", async () => {
   const { snapshot, clock, regions } = scriptedFixture((_, round) => {
     if (round === 1) return STALE;
     return { ...EMPTY_RESPONSE, pairs: round === 2 ? [pair("a"), pair("b")] : [pair("c")] };
@@ -70,7 +70,7 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not t
   assert.deepEqual(limits, [50, undefined, 50]);
 });
 
-test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored by the next', async () => {
+test('[TXN-149] locks ignored by one "latest" read are not ignored by the next', async () => {
   const other = LOCK_TS + 1n;
   const aliveStatus = { ...EMPTY_RESPONSE, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction };
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {

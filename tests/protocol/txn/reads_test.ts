@@ -33,7 +33,7 @@ test("[TXN-149] a read retried after resolving a committed lock sends committed_
   assert.deepEqual(gets.map(({ context }) => context?.committedLocks), [undefined, [LOCK_TS]]);
 });
 
-test("[T-49] [T-50] at() does not inherit the resolved locks of another timestamp", async () => {
+test("at() does not inherit the resolved locks of another timestamp", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet") return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
@@ -45,7 +45,7 @@ test("[T-49] [T-50] at() does not inherit the resolved locks of another timestam
   assert.equal(regions.optionsSentTo("KvGet").at(-1)?.context, undefined);
 });
 
-test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, and one key after a pair-level lock", async () => {
+test("[TXN-142] batchGet() retries all keys after a response-level lock, and one key after a pair-level lock", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method, body }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method !== "KvBatchGet") return EMPTY_RESPONSE;
@@ -64,7 +64,7 @@ test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, 
   assert.deepEqual(batches, [["a", "b", "c"], ["a", "b", "c"], ["b"]]);
 });
 
-test("[T-54] [TXN-146] a scan resolves a response-level lock and retries the same page", async () => {
+test("[TXN-146] a scan resolves a response-level lock and retries the same page", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method !== "KvScan") return EMPTY_RESPONSE;
@@ -89,12 +89,12 @@ test("[TXN-146] a pair with an error other than a lock fails the scan", async ()
   await assert.rejects(clock.run((await snapshot()).scan({}).toArray()), hasKind("server"));
 });
 
-test("[T-58] [TXN-145] getVersioned() is unsupported if the store returns no commitTs", async () => {
+test("[TXN-145] getVersioned() is unsupported if the store returns no commitTs", async () => {
   const { snapshot, clock } = scriptedFixture(() => GET_RESPONSE);
   await assert.rejects(clock.run((await snapshot()).getVersioned("k")), hasKind("unsupported"));
 });
 
-test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a lock", async () => {
+test("[TXN-153] firstAttemptTimeoutMs does not apply to the retry after a lock", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return method === "KvGet" && round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
@@ -149,7 +149,7 @@ test("[TXN-163] CheckTxnStatus is retried after a region error", async () => {
   assert.equal(regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 2);
 });
 
-test("[T-31] [TXN-164] a failed background ResolveLock is a warning, not a read error", async () => {
+test("[TXN-164] a failed background ResolveLock is a warning, not a read error", async () => {
   const errorResponse = { ...EMPTY_RESPONSE, error: create(KeyErrorSchema, { abort: "no" }) };
   const { snapshot, clock, events } = scriptedFixture(({ method }, round) => {
     if (method === "KvResolveLock") return errorResponse;

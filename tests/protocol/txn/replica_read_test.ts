@@ -102,7 +102,7 @@ test("[TXN-151] stale reads go to the closest replica, or to any if the client h
   }
 });
 
-test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without the busy threshold", async () => {
+test("[TXN-151] a stale get retries on the leader after a lock, without the busy threshold", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus" || method === "KvResolveLock") return COMMITTED;
     return round === 1 ? { ...GET_RESPONSE, error: locked("k") } : GET_RESPONSE;
@@ -117,7 +117,7 @@ test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without t
   assert.equal(regions.optionsSentTo("KvGet")[2]?.route?.isStale, true);
 });
 
-test("[T-56] [TXN-151] a stale batchGet retries its locked keys on the leader", async () => {
+test("[TXN-151] a stale batchGet retries its locked keys on the leader", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method !== "KvBatchGet") return COMMITTED;
     if (round === 1) return { ...EMPTY_RESPONSE, pairs: [pair("a"), pair("", locked("b"))] };
@@ -130,7 +130,7 @@ test("[T-56] [TXN-151] a stale batchGet retries its locked keys on the leader", 
   assert.deepEqual(routes, [true, undefined]);
 });
 
-test("[T-56] [TXN-151] a stale scan retries a locked key or page on the leader", async () => {
+test("[TXN-151] a stale scan retries a locked key or page on the leader", async () => {
   for (const isResponseLevelLock of [true, false]) {
     const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
       if (method === "KvBatchGet") return { ...EMPTY_RESPONSE, pairs: [pair("b")] };

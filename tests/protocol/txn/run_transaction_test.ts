@@ -72,7 +72,7 @@ test("a write conflict wrapped as the cause of another error is retried", async 
 });
 
 for (const commit of ["auto", "2pc"] as const) {
-  test(`[T-01] a commit (${commit}) whose response is lost is not retried, and resolve() returns its outcome`, async () => {
+  test(`a commit (${commit}) whose response is lost is not retried, and resolve() returns its outcome`, async () => {
     await using fixture = await startClientFixture();
     const { client, cluster, clock, run } = fixture;
     await run(client.transaction((txn) => txn.put("a", "old")));
@@ -96,7 +96,7 @@ for (const commit of ["auto", "2pc"] as const) {
   });
 }
 
-test("[T-01] a callback that has committed is not rerun after a conflict in another transaction", async () => {
+test("a callback that has committed is not rerun after a conflict in another transaction", async () => {
   await using fixture = await startClientFixture();
   const { client, run } = fixture;
   let runs = 0;
@@ -240,7 +240,7 @@ test("a callback that never settles times out and releases its locks", async () 
   assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
-test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock, and releases the locks", async () => {
+test("[TXN-013] an abort rejects immediately during a wait, read or lock, and releases the locks", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, clock, run } = fixture;
   const reason = new Error("canceled");

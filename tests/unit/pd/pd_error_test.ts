@@ -79,7 +79,7 @@ test("[PD-035] each gRPC status maps to a retry action", () => {
   assert.equal(actionOf(new Error("what")), "fail");
 });
 
-test("[PD-035] [TRAP-48] PD error messages are matched only if the error code is UNKNOWN", () => {
+test("[PD-035] PD error messages are matched only if the error code is UNKNOWN", () => {
   for (
     const text of [
       "no leader",

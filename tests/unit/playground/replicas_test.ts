@@ -220,7 +220,7 @@ test("[TXN-151] a stale read above the safe-ts returns DataIsNotReady on a follo
   }
 });
 
-test("[TXN-151] [T-56] a stale read can encounter a lock whose startTs is below the safe-ts", async () => {
+test("[TXN-151] a stale read can encounter a lock whose startTs is below the safe-ts", async () => {
   await using group = await RaftGroup.start();
   const follower = first(group.followers);
   const safeTs = await group.storeSafeTs(follower);

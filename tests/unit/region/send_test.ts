@@ -54,7 +54,7 @@ describe("RegionSender.send()", () => {
     assert.deepEqual(recorded, [["leader_import", 5_000n], ["", 5_000n]]);
   });
 
-  it("[T-57] [TXN-153] firstAttemptTimeoutMs is sent to the store for the first attempt only", async () => {
+  it("[TXN-153] firstAttemptTimeoutMs is sent to the store for the first attempt only", async () => {
     await using fixture = new RegionFixture();
     const script = [failure("timeout"), regionError({ serverIsBusy: {} }), () => OK];
     const { result } = await send(fixture, script, TXN_GET, 60_000, { firstAttemptTimeoutMs: 80 });

@@ -89,7 +89,7 @@ test("[TXN-123] a lock response that arrives after the transaction ends starts n
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
-test("[TXN-123] [T-38] a heartbeat can switch primaries, stop and restart, but not restart after close()", async () => {
+test("[TXN-123] a heartbeat can switch primaries, stop and restart, but not restart after close()", async () => {
   await using fixture = await startTxnFixture();
   const { heartbeat, locks, heartbeats, lock } = await openLocks(fixture);
   await lock(["a", "b"]);

@@ -79,7 +79,7 @@ test("[TXN-088] acquire() fails if the key was committed after startTs, and succ
   assert.equal(await stateOf(clock, acquire("a", at(2))), "held");
 });
 
-test("[T-68] [TXN-088] releasing a latch without a commitTs causes no write conflict for its waiters", async () => {
+test("[TXN-088] releasing a latch without a commitTs causes no write conflict for its waiters", async () => {
   const { clock, acquire, latches } = setUp();
   const failed = await acquire("k", at(1));
   const waiter = acquire("k", at(0));

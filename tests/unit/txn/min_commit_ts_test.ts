@@ -12,7 +12,7 @@ test("[TXN-098] MinCommitTs never decreases", () => {
   assert.equal(minCommitTs.value, 10n);
 });
 
-test("[TXN-098] [T-64] heartbeats do not raise MinCommitTs once the commit has begun", () => {
+test("[TXN-098] heartbeats do not raise MinCommitTs once the commit has begun", () => {
   const minCommitTs = new MinCommitTs();
   minCommitTs.raise(10n, "heartbeat");
   minCommitTs.beginCommit();

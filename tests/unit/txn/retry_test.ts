@@ -254,7 +254,7 @@ test("an explicitly pessimistic transaction does not pre-lock conflicting keys o
   ]);
 });
 
-test("[T-01] an undetermined commit is never retried, even if its cause is retryable", async () => {
+test("an undetermined commit is never retried, even if its cause is retryable", async () => {
   const undeterminedError = new UndeterminedError("lost", { cause: conflict("k") });
   const { run, plans } = setUp({
     finish: () => {
@@ -265,7 +265,7 @@ test("[T-01] an undetermined commit is never retried, even if its cause is retry
   assert.equal(plans.length, 1);
 });
 
-test("[T-01] a callback that has already committed its transaction is never retried, even after a conflict", async () => {
+test("a callback that has already committed its transaction is never retried, even after a conflict", async () => {
   const { run, plans } = setUp({ isRolledBack: false });
   const error = conflict("k");
   await assert.rejects(

@@ -107,7 +107,7 @@ for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
   for (const { description, stall, finalStates, isCommitted = {} } of PHASES) {
     for (const [commit, finalState] of Object.entries(finalStates) as [Commit, FinalState][]) {
       for (const mode of ["optimistic", "pessimistic"] as const) {
-        const ids = finalState === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
+        const ids = finalState === "undetermined" ? "[TXN-070] " : "[TXN-070] ";
         test(`${ids} a commit interrupted by ${trigger} ${description} is ${finalState} (${commit}, ${mode})`, async () => {
           await using fixture = await CommitFixture.start(NO_INTERCEPTORS);
           const txn = await beginTwoKeyTxn(fixture, { commit, mode });
@@ -140,7 +140,7 @@ async function beginTwoKeyTxn(fixture: CommitFixture, options: BeginOptions): Pr
 }
 
 for (const commit of ["2pc", "async", "1pc"] as const) {
-  test(`[TXN-070] [T-03] an aborted commit is undetermined regardless of the abort reason's error kind (${commit})`, async () => {
+  test(`[TXN-070] an aborted commit is undetermined regardless of the abort reason's error kind (${commit})`, async () => {
     for (const reason of abortReasons()) {
       await using fixture = await CommitFixture.start(NO_INTERCEPTORS);
       const txn = await beginTwoKeyTxn(fixture, { commit });

@@ -39,7 +39,7 @@ function stepAfter(distance: number): number {
 for (const path of Object.keys(COMMIT_PROTOCOLS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
     if (!isInShard()) continue;
-    test(`[T-01] [T-02] [T-03] [T-20] [T-21] ${path} is atomic at every client crash point (${event})`, async () => {
+    test(`${path} is atomic at every client crash point (${event})`, async () => {
       const isRequestFault = !("act" in EVENTS[event]);
       const totalRequests = await runAndCount({ path, crashesAfter: Infinity, event: "nothing", eventAt: 0 });
       assert.ok(totalRequests > 0);

@@ -88,7 +88,7 @@ test("[TXN-072] [TXN-080] secondaries are committed in the background after the 
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-080] [T-20] a failed secondary batch affects neither the commit nor the other batches", async () => {
+test("[TXN-080] a failed secondary batch affects neither the commit nor the other batches", async () => {
   await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
   const txn = await fixture.beginWithWrites(["a", "b", "x", "y"], { commit: "2pc" });
   fixture.fault({ method: "KvCommit", key: "b" }, fault.requestError("no"));
@@ -102,7 +102,7 @@ test("[TXN-080] [T-20] a failed secondary batch affects neither the commit nor t
   assert.deepEqual(await fixture.read("a", "b", "x", "y"), ["a", "b", "x", "y"]);
 });
 
-test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a failed one are still sent", async () => {
+test("[TXN-080] with regionConcurrency 1, secondary batches after a failed one are still sent", async () => {
   const lockNotFoundError = create(KeyErrorSchema, { txnLockNotFound: { key: bytes("b") } });
   await using fixture = await CommitFixture.start({
     limits: { batchBytes: 1 },
@@ -142,7 +142,7 @@ test("[CFG-023] regionConcurrency bounds the prewrites in flight", async () => {
   assert.deepEqual([inFlight, maxInFlight], [0, 2]);
 });
 
-test("[TXN-080] [T-17] secondaries are still committed after the caller aborts", async () => {
+test("[TXN-080] secondaries are still committed after the caller aborts", async () => {
   await using fixture = await CommitFixture.start();
   const controller = new AbortController();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
@@ -153,7 +153,7 @@ test("[TXN-080] [T-17] secondaries are still committed after the caller aborts",
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-079] [TXN-078] [T-19] after CommitTsExpired on the primary, the commit retries with a new commitTs and uses it for all keys", async () => {
+test("[TXN-079] [TXN-078] after CommitTsExpired on the primary, the commit retries with a new commitTs and uses it for all keys", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   let readPromise: Promise<unknown> | undefined;
@@ -213,14 +213,14 @@ function commitTsExpiredResponse(
   });
 }
 
-test("[TXN-079] [T-19] CommitTsExpired for a key other than the primary aborts the transaction", async () => {
+test("[TXN-079] CommitTsExpired for a key other than the primary aborts the transaction", async () => {
   await using fixture = await withCommitResponse(commitTsExpiredResponse("b", 1n));
   const txn = await fixture.beginWithWrites(["a", "b"], { commit: "2pc" });
   await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted" });
   assert.equal(fixture.bodies("Commit").length, 1);
 });
 
-test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ahead is a protocol error", async () => {
+test("[TXN-079] CommitTsExpired with a min_commit_ts more than an hour ahead is a protocol error", async () => {
   await using farFixture = await withCommitResponse(commitTsExpiredResponse("a", HOUR + 1n));
   const txn = await farFixture.beginWithWrites(["a"], { commit: "2pc" });
   await assert.rejects(farFixture.run(txn.commit()), { kind: "protocol" });
@@ -230,7 +230,7 @@ test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ah
   assert.equal(nearFixture.bodies("Commit").length, 2);
 });
 
-test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, then the secondaries", async () => {
+test("[TXN-081] [TXN-072] a failed commit rolls back the primary first, then the secondaries", async () => {
   await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
   const txn = await fixture.beginWithWrites(["b", "a", "x", "y"], { commit: "2pc" });
   await fixture.base.put("y");
@@ -246,7 +246,7 @@ test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, t
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback fails", async () => {
+test("[TXN-081] secondaries are not rolled back if the primary's rollback fails", async () => {
   await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
   const txn = await fixture.beginWithWrites(["a", "b", "x"], { commit: "2pc" });
   await fixture.base.put("b");
@@ -323,7 +323,7 @@ test("[TXN-081] a commit that fails before any prewrite only releases its pessim
   }
 });
 
-test("[TXN-081] [T-18] [REG-054] the rollback continues after the caller aborts", async () => {
+test("[TXN-081] [REG-054] the rollback continues after the caller aborts", async () => {
   await using fixture = await CommitFixture.start();
   const controller = new AbortController();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
@@ -538,7 +538,7 @@ test("[TXN-040] done resolves for a failed task, and an exception from onBackgro
   assert.equal(hasFinished, true);
 });
 
-test("[TXN-040] [TXN-080] [T-31] a commit succeeds without background tasks while the client is closing", async () => {
+test("[TXN-040] [TXN-080] a commit succeeds without background tasks while the client is closing", async () => {
   await using fixture = await CommitFixture.start();
   const tasks: BackgroundTask[] = [];
   for (const commit of ["2pc", "async"] as const) {

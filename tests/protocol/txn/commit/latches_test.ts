@@ -71,13 +71,13 @@ test("[TXN-088] with localLatches, commits of one key queue locally instead of c
   assert.equal(calls.filter(({ method }) => method === "KvPrewrite").length, 30);
 });
 
-test("[T-68] [TXN-088] with localLatches, stores still detect conflicts between clients", async () => {
+test("[TXN-088] with localLatches, stores still detect conflicts between clients", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
   const otherClients = [await fixture.open({ localLatches: 64 }), await fixture.open()];
   assert.equal(await incrementConcurrently(fixture, otherClients), 30n);
 });
 
-test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => {
+test("[TXN-088] a pessimistic transaction bypasses latches", async () => {
   await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, cluster, run } = fixture;
   const latchHolder = await run(client.begin());

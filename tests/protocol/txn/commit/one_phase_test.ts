@@ -93,7 +93,7 @@ test("[TXN-090] [TXN-091] acceptsCommitTs or a shared lock forces 2PC", async ()
   assert.equal((await fixture.run(sharedLockTxn.commit())).path, "2pc");
 });
 
-test("[TXN-091] [T-06] 1PC falls back to 2PC and is not attempted again after the region splits", async () => {
+test("[TXN-091] 1PC falls back to 2PC and is not attempted again after the region splits", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   await fixture.cluster.split("e");
@@ -107,7 +107,7 @@ test("[TXN-091] [T-06] 1PC falls back to 2PC and is not attempted again after th
   assert.equal((await fixture.run(secondTxn.commit())).path, "2pc");
 });
 
-test("[TXN-092] [T-10] async commit and 1PC fetch min_commit_ts from the TSO to guarantee linearizability", async () => {
+test("[TXN-092] async commit and 1PC fetch min_commit_ts from the TSO to guarantee linearizability", async () => {
   await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     const txn = await fixture.beginWithWrites(["a"], { commit });
@@ -143,7 +143,7 @@ test("[TXN-092] async commit writes nothing if the TSO request for min_commit_ts
   assert.deepEqual(fixture.order(), []);
 });
 
-test("[TXN-093] [TXN-085] [T-11] max_commit_ts is 2 s after the timestamp of the schema check", async () => {
+test("[TXN-093] [TXN-085] max_commit_ts is 2 s after the timestamp of the schema check", async () => {
   await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     const checkedTimestamps: Timestamp[] = [];
@@ -164,7 +164,7 @@ test("[TXN-093] [TXN-085] [T-11] max_commit_ts is 2 s after the timestamp of the
   }
 });
 
-test("[TXN-085] [TXN-093] [T-11] a failed schema check aborts async commit and 1PC before the prewrite", async () => {
+test("[TXN-085] [TXN-093] a failed schema check aborts async commit and 1PC before the prewrite", async () => {
   await using fixture = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -179,7 +179,7 @@ test("[TXN-085] [TXN-093] [T-11] a failed schema check aborts async commit and 1
   }
 });
 
-test("[TXN-083] [T-14] async commit and 1PC abort before the prewrite if the transaction exceeds its maximum lifetime", async () => {
+test("[TXN-083] async commit and 1PC abort before the prewrite if the transaction exceeds its maximum lifetime", async () => {
   await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     for (const causalConsistency of [false, true]) {
@@ -196,7 +196,7 @@ test("[TXN-083] [T-14] async commit and 1PC abort before the prewrite if the tra
   }
 });
 
-test("[TXN-094] [T-09] the commitTs of an async commit is the largest min_commit_ts returned", async () => {
+test("[TXN-094] the commitTs of an async commit is the largest min_commit_ts returned", async () => {
   for (const largest of ["a", "x"]) {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async", causalConsistency: true });
@@ -227,7 +227,7 @@ test("[TXN-072] [TXN-094] async commit returns after the prewrite and commits al
   assert.equal(new Set(sent.map(({ at }) => at)).size, 1);
 });
 
-test("[TXN-094] [T-08] async commit falls back to 2PC if a store returns min_commit_ts 0", async () => {
+test("[TXN-094] async commit falls back to 2PC if a store returns min_commit_ts 0", async () => {
   for (const fallbackResponseIndex of [0, 1]) {
     await using fixture = await withPrewriteResponse((_, responseIndex) =>
       responseIndex === fallbackResponseIndex ? { minCommitTs: 0n } : {}
@@ -245,7 +245,7 @@ test("[TXN-094] [T-08] async commit falls back to 2PC if a store returns min_com
   }
 });
 
-test("[TXN-093] [TXN-094] [T-08] [T-11] async commit and 1PC fall back to 2PC if the commitTs would exceed max_commit_ts", async () => {
+test("[TXN-093] [TXN-094] async commit and 1PC fall back to 2PC if the commitTs would exceed max_commit_ts", async () => {
   await using fixture = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
   for (const [commit, keys] of [["async", ["a", "x"]], ["1pc", ["a"]], ["auto", ["a"]]] as const) {
     const txn = await fixture.beginWithWrites(keys, { commit });
@@ -280,7 +280,7 @@ test("[TXN-095] 1PC uses the store's commitTs and sends only the prewrite", asyn
   }
 });
 
-test("[TXN-095] [T-07] a 1PC that the store declines falls back to 2PC, not to async commit", async () => {
+test("[TXN-095] a 1PC that the store declines falls back to 2PC, not to async commit", async () => {
   await using fixture = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
   const txn = await fixture.beginWithWrites(["a", "b"], { commit: "auto" });
   const { path } = await fixture.run(txn.commit());

@@ -50,7 +50,7 @@ test("[TXN-130] [TXN-131] [TXN-132] flushes carry increasing generations, one pr
   assert.deepEqual(await fixture.read("a", "b", "c", "z"), ["3", "new", undefined, undefined]);
 });
 
-test("[TXN-132] [T-78] flushes are batched by region and by size", async () => {
+test("[TXN-132] flushes are batched by region and by size", async () => {
   await using fixture = await CommitFixture.start({ limits: { batchBytes: 10 } });
   const txn = await fixture.begin({ pipelined: { flushBytes: 1 } });
   for (const key of ["x", "d", "a", "c", "b", "z", "y"]) txn.put(key, `${key}${key}${key}${key}`);
@@ -102,7 +102,7 @@ test("[TXN-132] a flush is idempotent across lost, duplicated and retried reques
   }
 });
 
-test("[TXN-130] [T-60] a transaction does not check the status of its own flushed locks", async () => {
+test("[TXN-130] a transaction does not check the status of its own flushed locks", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "z"], FLUSH_EVERY_WRITE);
   await fixture.settle(1_000);
@@ -155,7 +155,7 @@ test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and
   assert.deepEqual(broadcasts(), Array(3).fill(["rolledBack", "isCompleted"]));
 });
 
-test("[T-61] if heartbeats to the primary fail, no status is broadcast and the commit aborts without a flush", async () => {
+test("if heartbeats to the primary fail, no status is broadcast and the commit aborts without a flush", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a"], FLUSH_EVERY_WRITE);
   fixture.fault({ method: "KvTxnHeartBeat" }, fault.dropRequest());

@@ -100,7 +100,7 @@ test("[TXN-131] a pipelined transaction that never flushes commits like a regula
   assert.deepEqual(await fixture.readAll(), { a: "1" });
 });
 
-test("[TXN-131] [TXN-143] [T-59] reads merge the transaction's flushed puts and deletes with the snapshot", async () => {
+test("[TXN-131] [TXN-143] reads merge the transaction's flushed puts and deletes with the snapshot", async () => {
   await using fixture = await startFixture();
   await fixture.run(fixture.txns.run((txn) => ["a", "b", "c", "x"].forEach((key) => txn.put(key, "old"))));
   const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
@@ -251,7 +251,7 @@ test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
   assert.ok(await measureCommitMs(0.75) >= await measureCommitMs(0) + 300);
 });
 
-test("[TXN-134] [T-63] a lost Commit request or response is undetermined, and resolve() returns the outcome", async () => {
+test("[TXN-134] a lost Commit request or response is undetermined, and resolve() returns the outcome", async () => {
   for (const effect of [fault.dropResponse(), fault.dropRequest()]) {
     await using fixture = await startFixture();
     const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
@@ -298,7 +298,7 @@ test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls bac
   }
 });
 
-test("[TXN-135] [T-62] rollback removes all locks, even if there is only one key or the last key is a region's start key", async () => {
+test("[TXN-135] rollback removes all locks, even if there is only one key or the last key is a region's start key", async () => {
   for (const keys of [["a"], ["a", "m"], ["m"], ["a", "b", "m", "z"]]) {
     await using fixture = await startFixture();
     const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
@@ -311,7 +311,7 @@ test("[TXN-135] [T-62] rollback removes all locks, even if there is only one key
   }
 });
 
-test("[TXN-135] [T-62] commit resolves the lock on the last flushed key even if it is a region's start key", async () => {
+test("[TXN-135] commit resolves the lock on the last flushed key even if it is a region's start key", async () => {
   for (const keys of [["m"], ["a", "m"]]) {
     await using fixture = await startFixture();
     const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
@@ -336,7 +336,7 @@ test("[TXN-123] [TXN-136] heartbeats keep a long pipelined transaction alive and
   assert.deepEqual(await fixture.readAll(), { a: "1" });
 });
 
-test("[T-61] a transaction that was rolled back by another client stops flushing", async () => {
+test("a transaction that was rolled back by another client stops flushing", async () => {
   await using fixture = await startFixture();
   const txn = await fixture.run(fixture.txns.begin(FLUSH_EVERY_WRITE));
   await writeAndFlush(fixture, txn, () => txn.put("a", "1"));
@@ -607,7 +607,7 @@ test("a collection maintains its indexes in a pipelined transaction", async () =
   }));
 });
 
-test("[TXN-131] [T-34] a scan finds flushed writes after a key with shared locks", async () => {
+test("[TXN-131] a scan finds flushed writes after a key with shared locks", async () => {
   await using fixture = await startFixture();
   for (let reader = 0; reader < 3; reader++) {
     const other = await fixture.run(fixture.txns.begin({ mode: "pessimistic" }));

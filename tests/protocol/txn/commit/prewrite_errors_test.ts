@@ -93,7 +93,7 @@ test('[TXN-087] with onLock "conflict", an older lock is an immediate write conf
   }
 });
 
-test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that lock's primary", async () => {
+test("[TXN-076] a prewrite checks each shared lock on a key against that lock's primary", async () => {
   await using fixture = await CommitFixture.start();
   const holders = [];
   for (const primary of ["p", "q"]) {
@@ -125,7 +125,7 @@ test("[TXN-076] [TXN-086] a failed assertion does not cancel the other prewrite 
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-076] [TXN-086] [T-46] a write conflict takes precedence over an earlier failed assertion", async () => {
+test("[TXN-076] [TXN-086] a write conflict takes precedence over an earlier failed assertion", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
@@ -144,7 +144,7 @@ test("[TXN-071] [TXN-076] the first failed batch cancels the others", async () =
   assert.ok(fixture.clock.now() - before < 5_000);
 });
 
-test("[TXN-086] [T-46] an assertion that failed at lock time is reported only if the prewrite succeeds", async () => {
+test("[TXN-086] an assertion that failed at lock time is reported only if the prewrite succeeds", async () => {
   await using fixture = await CommitFixture.start();
   await fixture.base.put("a", "b");
   const locked = async (): Promise<Awaited<ReturnType<typeof fixture.begin>>> => {
@@ -184,7 +184,7 @@ test('[TXN-086] assertions "off" ignores a false assertion', async () => {
   assert.deepEqual(await fixture.read("a"), ["1"]);
 });
 
-test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets is_retry_request", async () => {
+test("[TXN-077] after a lost response, every prewrite of those keys sets is_retry_request", async () => {
   await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "2pc" });
   fixture.fault("KvPrewrite", fault.dropResponse());
@@ -210,7 +210,7 @@ test("[TXN-077] a prewrite regrouped after a region error does not set is_retry_
   );
 });
 
-test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the primary nor a secondary, and is not committed", async () => {
+test("[TXN-035] [TXN-082] a CheckNotExists key is neither the primary nor a secondary, and is not committed", async () => {
   await using fixture = await CommitFixture.start();
   for (const commit of ["async", "2pc"] as const) {
     const txn = await fixture.beginWithWrites(["b", "c", "x"], { commit });
@@ -259,7 +259,7 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
   });
 }
 
-test("[TXN-035] [T-15] a key with a shared lock is never the primary", async () => {
+test("[TXN-035] a key with a shared lock is never the primary", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.begin({ mode: "pessimistic" });
   await assert.rejects(fixture.run(txn.lock(["a"], { shared: true })), { kind: "misuse" });
@@ -290,7 +290,7 @@ test("[TXN-035] the primary of a pessimistic transaction is the smallest key of 
   );
 });
 
-test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimistic lock is released", async () => {
+test("[TXN-034] [TXN-037] a filtered write is dropped, and its pessimistic lock is released", async () => {
   await using fixture = await CommitFixture.start();
   const filterCalls: unknown[] = [];
   const txn = await fixture.begin({
@@ -396,7 +396,7 @@ test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadloc
   }
 });
 
-test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the older fails and the younger commits", async () => {
+test("[TXN-076] of two transactions that prewrite each other's keys, the older fails and the younger commits", async () => {
   await using fixture = await CommitFixture.start();
   const olderTxn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   const youngerTxn = await fixture.begin({ commit: "2pc" });

@@ -32,7 +32,7 @@ test("[TXN-071] [TXN-090] the commit limits match client-go", () => {
   });
 });
 
-test("[TXN-071] [T-78] prewrite batches are grouped by region, sorted, and split by key and value size", async () => {
+test("[TXN-071] prewrite batches are grouped by region, sorted, and split by key and value size", async () => {
   await using fixture = await CommitFixture.start({ limits: { batchBytes: 10 } });
   const txn = await fixture.beginWithWrites([], { commit: "2pc" });
   // Each mutation is 5 bytes, so two fill a batch.
@@ -154,7 +154,7 @@ test("[TXN-074] a pessimistic prewrite sets the pessimistic action of each key",
   );
 });
 
-test("[TXN-074] [T-72] a pessimistic transaction with only lazy inserts sets for_update_ts in every batch", async () => {
+test("[TXN-074] a pessimistic transaction with only lazy inserts sets for_update_ts in every batch", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.begin({ mode: "pessimistic", commit: "2pc" });
   txn.insert("a", "1", { lazy: true });
@@ -177,7 +177,7 @@ test("[TXN-074] [T-72] a pessimistic transaction with only lazy inserts sets for
   await assert.rejects(fixture.run(third.commit()), { kind: "key-exists" });
 });
 
-test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the region", async () => {
+test("[TXN-074] txn_size is the number of the transaction's keys in the region", async () => {
   await using fixture = await CommitFixture.start({ limits: { batchBytes: 4 } });
   const txn = await fixture.beginWithWrites(["a", "b", "f", "x"], { commit: "2pc" });
   await fixture.cluster.split("e");
@@ -191,7 +191,7 @@ test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the r
   }
 });
 
-test("[TXN-074] [T-16] txn_size is set to the maximum uint64 if a region split divides a batch", async () => {
+test("[TXN-074] txn_size is set to the maximum uint64 if a region split divides a batch", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "b", "f"], { commit: "2pc" });
   await fixture.cluster.split("e");
@@ -284,7 +284,7 @@ test("[TXN-075] the lock TTL grows with the transaction's age and size", async (
   assert.equal(await ttlOf(4 * 1024 * 1024 - 3), 12_000n);
 });
 
-test("[TXN-075] [T-12] the lock TTL of a pessimistic async commit extends past max_commit_ts", async () => {
+test("[TXN-075] the lock TTL of a pessimistic async commit extends past max_commit_ts", async () => {
   await using fixture = await CommitFixture.start({ limits: { safeWindowMs: 30_000 } });
   const txn = await fixture.begin({ mode: "pessimistic", commit: "async" });
   await fixture.run(txn.lock(["a"]));

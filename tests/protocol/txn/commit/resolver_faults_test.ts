@@ -26,7 +26,7 @@ for (const path of LOCK_LEAVING_PATHS) {
   for (const kind of KINDS) {
     if (!isInShard()) continue;
     sweeps++;
-    test(`[T-21] [T-28] [T-29] ${path} is atomic even if a second client crashes while resolving its locks (second client ${kind})`, async () => {
+    test(`${path} is atomic even if a second client crashes while resolving its locks (second client ${kind})`, async () => {
       const basePoint = { path, event: "nothing", eventAt: 0 } as const;
       const { requests } = await runFaultPoint({ ...basePoint, crashesAfter: Infinity });
       for (let crashesAfter = 0; crashesAfter < requests; crashesAfter++) {

@@ -51,7 +51,7 @@ for (
     fault.dropRequest(),
   ]] as const
 ) {
-  test(`[TXN-079] [T-01] [T-21] commit is undetermined but resolvable if every ${lostMessage} of the primary's Commit is lost`, async () => {
+  test(`[TXN-079] commit is undetermined but resolvable if every ${lostMessage} of the primary's Commit is lost`, async () => {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
     const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
     const rule = fixture.fault({ method: "KvCommit" }, effect);
@@ -69,7 +69,7 @@ for (
   });
 }
 
-test("[TXN-079] [T-02] a region error after a lost Commit response leaves the commit undetermined", async () => {
+test("[TXN-079] a region error after a lost Commit response leaves the commit undetermined", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   fixture.fault("KvCommit", fault.dropResponse());
@@ -80,7 +80,7 @@ test("[TXN-079] [T-02] a region error after a lost Commit response leaves the co
   assert.deepEqual(await fixture.read("a"), ["a"]);
 });
 
-test("[TXN-079] [T-02] a Commit retried after a lost response succeeds at the same commitTs", async () => {
+test("[TXN-079] a Commit retried after a lost response succeeds at the same commitTs", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   fixture.fault("KvCommit", fault.dropResponse());
@@ -90,7 +90,7 @@ test("[TXN-079] [T-02] a Commit retried after a lost response succeeds at the sa
   assert.equal(fixture.bodies("Commit").length, 2);
 });
 
-test("[TXN-079] [T-02] a key error after a lost Commit request is a definite failure and rolls back", async () => {
+test("[TXN-079] a key error after a lost Commit request is a definite failure and rolls back", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   fixture.fault("KvCommit", fault.dropRequest());
@@ -106,7 +106,7 @@ test("[TXN-079] [T-02] a key error after a lost Commit request is a definite fai
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-079] [T-71] UndeterminedResult on the primary's Commit is not retried", async () => {
+test("[TXN-079] UndeterminedResult on the primary's Commit is not retried", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
   fixture.fault("KvCommit", fault.undeterminedResult());
@@ -114,7 +114,7 @@ test("[TXN-079] [T-71] UndeterminedResult on the primary's Commit is not retried
   assert.equal(fixture.bodies("Commit").length, 1);
 });
 
-test("[TXN-080] [T-71] UndeterminedResult on a secondary's Commit is retried", async () => {
+test("[TXN-080] UndeterminedResult on a secondary's Commit is retried", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   fixture.fault({ method: "KvCommit", key: "x", times: 2 }, fault.undeterminedResult());
@@ -123,7 +123,7 @@ test("[TXN-080] [T-71] UndeterminedResult on a secondary's Commit is retried", a
   assert.deepEqual(await fixture.locked(), []);
 });
 
-test("[TXN-081] [T-71] UndeterminedResult on a BatchRollback is retried", async () => {
+test("[TXN-081] UndeterminedResult on a BatchRollback is retried", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   await fixture.base.put("x");
@@ -135,7 +135,7 @@ test("[TXN-081] [T-71] UndeterminedResult on a BatchRollback is retried", async 
   assert.ok(fixture.bodies("BatchRollback").length >= 3);
 });
 
-test("[TXN-096] [T-71] a 2PC prewrite is retried after UndeterminedResult or a lost request or response", async () => {
+test("[TXN-096] a 2PC prewrite is retried after UndeterminedResult or a lost request or response", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   for (const effect of [fault.undeterminedResult(), fault.dropResponse(), fault.dropRequest()]) {
     const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
@@ -160,7 +160,7 @@ test("[TXN-096] a 2PC prewrite that never gets a response fails and rolls back",
 });
 
 for (const commit of ["async", "1pc"] as const) {
-  test(`[TXN-096] [T-71] UndeterminedResult on the prewrite that is the commit point makes the commit undetermined (${commit})`, async () => {
+  test(`[TXN-096] UndeterminedResult on the prewrite that is the commit point makes the commit undetermined (${commit})`, async () => {
     await using fixture = await CommitFixture.start();
     const txn = await fixture.beginWithWrites(["a"], { commit });
     fixture.fault("KvPrewrite", fault.undeterminedResult());
@@ -174,7 +174,7 @@ for (const commit of ["async", "1pc"] as const) {
       fault.dropRequest(),
     ]] as const
   ) {
-    test(`[TXN-096] [T-03] commit is undetermined but resolvable if every ${lostMessage} of the primary's prewrite is lost (${commit})`, async () => {
+    test(`[TXN-096] commit is undetermined but resolvable if every ${lostMessage} of the primary's prewrite is lost (${commit})`, async () => {
       await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
       const txn = await fixture.beginWithWrites(commit === "async" ? ["a", "x"] : ["a", "b"], { commit });
       const rule = fixture.fault(matchRegionPrewrites(fixture, "a"), effect);
@@ -196,7 +196,7 @@ for (const commit of ["async", "1pc"] as const) {
     assert.equal(await assertCommitTs(fixture, "a", commitTs), commitTs);
   });
 
-  test(`[TXN-096] [T-03] commit is undetermined if a lock blocks the retry of a delayed prewrite (${commit})`, async () => {
+  test(`[TXN-096] commit is undetermined if a lock blocks the retry of a delayed prewrite (${commit})`, async () => {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
     const txn = await fixture.beginWithWrites(["a"], { commit });
     // The first request is delayed. The retry encounters a lock, which is removed before the first request
@@ -219,7 +219,7 @@ for (const commit of ["async", "1pc"] as const) {
     assert.deepEqual(await fixture.read("a"), ["a"]);
   });
 
-  test(`[TXN-096] [T-03] a conflict, existing key or failed assertion on the retry is a definite failure (${commit})`, async () => {
+  test(`[TXN-096] a conflict, existing key or failed assertion on the retry is a definite failure (${commit})`, async () => {
     await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
     const txn = await fixture.beginWithWrites(["a"], { commit });
     await fixture.base.put("a");
@@ -237,7 +237,7 @@ for (const commit of ["async", "1pc"] as const) {
   });
 }
 
-test("[TXN-096] [T-03] 1PC is undetermined if its retry conflicts on a CheckNotExists key", async () => {
+test("[TXN-096] 1PC is undetermined if its retry conflicts on a CheckNotExists key", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["b"], { commit: "1pc" });
   txn.insert("a", "1");
@@ -252,7 +252,7 @@ test("[TXN-096] [T-03] 1PC is undetermined if its retry conflicts on a CheckNotE
   assert.equal(outcome.state, "committed");
 });
 
-test("[TXN-096] [T-03] 1PC is undetermined if its retry finds the pessimistic lock missing", async () => {
+test("[TXN-096] 1PC is undetermined if its retry finds the pessimistic lock missing", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.begin({ mode: "pessimistic", commit: "1pc" });
   await fixture.run(txn.lock(["a"]));
@@ -267,7 +267,7 @@ test("[TXN-096] [T-03] 1PC is undetermined if its retry finds the pessimistic lo
   assert.ok(error instanceof UndeterminedError, String(error));
 });
 
-test("[TXN-096] [T-04] batches canceled by a write conflict in another batch do not make async commit undetermined", async () => {
+test("[TXN-096] batches canceled by a write conflict in another batch do not make async commit undetermined", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
   await fixture.base.put("x");
@@ -291,7 +291,7 @@ test("[TXN-096] a write conflict makes async commit a definite failure even if a
   assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
 });
 
-test("[TXN-096] [T-04] a failed assertion makes async commit a definite failure despite lost responses", async () => {
+test("[TXN-096] a failed assertion makes async commit a definite failure despite lost responses", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
   txn.assertExists("x");
@@ -303,7 +303,7 @@ test("[TXN-096] [T-04] a failed assertion makes async commit a definite failure 
   assert.deepEqual(await fixture.read("a", "x"), [undefined, undefined]);
 });
 
-test("[TXN-096] [T-04] async commit is a definite failure if one batch was never sent", async () => {
+test("[TXN-096] async commit is a definite failure if one batch was never sent", async () => {
   await using fixture = await CommitFixture.start({ client: { regionConcurrency: 1 } });
   const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
   fixture.fault("KvPrewrite", fault.undeterminedResult());
@@ -313,7 +313,7 @@ test("[TXN-096] [T-04] async commit is a definite failure if one batch was never
   assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
 });
 
-test("[TXN-091] [TXN-095] [T-06] 1PC detects that it committed if the response is lost and the region then splits", async () => {
+test("[TXN-091] [TXN-095] 1PC detects that it committed if the response is lost and the region then splits", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropResponse());
@@ -336,7 +336,7 @@ test("[TXN-091] [TXN-095] [T-06] 1PC detects that it committed if the response i
   assert.equal(check.rollbackIfNotExist, false);
 });
 
-test("[TXN-091] [T-06] 1PC falls back to 2PC if the request is lost and the region then splits", async () => {
+test("[TXN-091] 1PC falls back to 2PC if the request is lost and the region then splits", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());
@@ -350,7 +350,7 @@ test("[TXN-091] [T-06] 1PC falls back to 2PC if the request is lost and the regi
   assert.equal(await assertCommitTs(fixture, "f", commitTs), commitTs);
 });
 
-test("[TXN-096] [T-06] a write conflict after a lost 1PC request and a split is a definite failure", async () => {
+test("[TXN-096] a write conflict after a lost 1PC request and a split is a definite failure", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());
@@ -363,7 +363,7 @@ test("[TXN-096] [T-06] a write conflict after a lost 1PC request and a split is 
   assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
 });
 
-test("[TXN-096] [T-03] [T-06] a blocking lock after a lost 1PC request and a split leaves the commit undetermined", async () => {
+test("[TXN-096] a blocking lock after a lost 1PC request and a split leaves the commit undetermined", async () => {
   await using fixture = await CommitFixture.start(SHORT_ATTEMPTS);
   const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
   fixture.fault("KvPrewrite", fault.dropRequest());

@@ -175,7 +175,7 @@ let pointCount = 0;
 
 for (const [name, path] of Object.entries(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
-    test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] pessimistic locking is atomic with a fault at each request (${name}, ${event})`, async () => {
+    test(`[TXN-116] [TXN-121] pessimistic locking is atomic with a fault at each request (${name}, ${event})`, async () => {
       const totalRequests = await runFaultPoint({ path, event, eventAt: 0, crashesAfter: Infinity });
       assert.ok(totalRequests > 0);
       for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : totalRequests); eventAt++) {

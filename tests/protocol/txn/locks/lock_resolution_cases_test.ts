@@ -93,7 +93,7 @@ interface Row {
 const ROWS: readonly Row[] = [
   {
     description: "primary missing, lock expired: retries with rollback_if_not_exist",
-    ids: "[TXN-162] [T-24]",
+    ids: "[TXN-162] ",
     lock: lockOf(OLD_LOCK),
     responses: [TXN_NOT_FOUND, NOT_EXIST_ROLLBACK],
     requests: ["status p now", "status p now, roll back", "resolve s as rolled back"],
@@ -101,7 +101,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "primary missing, pessimistic lock expired: sends PessimisticRollback for that key only",
-    ids: "[TXN-162] [T-24] [TXN-167] [T-26]",
+    ids: "[TXN-162] [TXN-167] ",
     lock: lockOf({ ...OLD_LOCK, ...PESSIMISTIC }),
     responses: [TXN_NOT_FOUND, LOCK_NOT_EXIST_DO_NOTHING],
     requests: ["status p now, pessimistic", "status p now, roll back, pessimistic", "release s at +5"],
@@ -109,7 +109,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "primary missing, pessimistic lock alive: waits for the lock's TTL",
-    ids: "[TXN-162] [T-24] [TXN-167]",
+    ids: "[TXN-162] [TXN-167]",
     lock: lockOf(PESSIMISTIC),
     responses: [TXN_NOT_FOUND],
     requests: ["status p now, pessimistic"],
@@ -117,7 +117,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "primary missing, prewrite lock alive: retries with backoff until the primary appears",
-    ids: "[TXN-162] [T-24]",
+    ids: "[TXN-162] ",
     lock: lockOf(),
     responses: [TXN_NOT_FOUND, TXN_NOT_FOUND, COMMITTED],
     requests: ["status p now", "status p now", "status p now", "resolve s as committed"],
@@ -125,7 +125,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "PrimaryMismatch, pessimistic lock: sends PessimisticRollback for that key only",
-    ids: "[TXN-167] [T-26] [T-25]",
+    ids: "[TXN-167] ",
     lock: lockOf(PESSIMISTIC),
     responses: [PRIMARY_MISMATCH],
     requests: ["status p now, pessimistic", "release s at +5"],
@@ -133,7 +133,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "PrimaryMismatch, prewrite lock: protocol error",
-    ids: "[T-25]",
+    ids: "",
     lock: lockOf(),
     responses: [PRIMARY_MISMATCH],
     requests: ["status p now"],
@@ -141,7 +141,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "primary alive: waits for the primary's TTL, not the secondary's",
-    ids: "[T-77]",
+    ids: "",
     lock: lockOf({ lockTtl: 1n }),
     responses: [aliveStatus(5_000n)],
     requests: ["status p now"],
@@ -204,7 +204,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "async commit expired, a secondary fell back to 2PC: retries with force_sync_commit",
-    ids: "[TXN-165] [T-28]",
+    ids: "[TXN-165] ",
     lock: lockOf(OLD_LOCK),
     responses: [asyncPrimary(OLD_TS), ROLLED_BACK],
     secondaries: {
@@ -245,7 +245,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "committed, large transaction: resolves the whole region",
-    ids: "[T-76]",
+    ids: "",
     lock: lockOf({ txnSize: 512n }),
     responses: [COMMITTED],
     requests: ["status p now", "resolve region as committed"],
@@ -253,7 +253,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "committed, large transaction, point read: resolves only that key",
-    ids: "[T-76]",
+    ids: "",
     lock: lockOf({ txnSize: MAX_TS }),
     responses: [COMMITTED],
     options: { isLite: true },
@@ -269,7 +269,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "committed, large transaction, lock on the primary: resolves the whole region",
-    ids: "[T-76]",
+    ids: "",
     lock: lockOf({ key: bytes("p"), txnSize: 600n }),
     responses: [COMMITTED],
     requests: ["status p now", "resolve region as committed"],
@@ -284,7 +284,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "TTLExpirePessimisticRollback, prewrite lock: protocol error",
-    ids: "[T-26]",
+    ids: "",
     lock: lockOf(),
     responses: [PESSIMISTIC_ROLLBACK],
     requests: ["status p now"],
@@ -293,7 +293,7 @@ const ROWS: readonly Row[] = [
   {
     description:
       "TTLExpirePessimisticRollback, pessimistic lock: sends PessimisticRollback for that key only",
-    ids: "[TXN-167] [T-26]",
+    ids: "[TXN-167] ",
     lock: lockOf(PESSIMISTIC),
     responses: [PESSIMISTIC_ROLLBACK],
     requests: ["status p now, pessimistic", "release s at +5"],
@@ -311,7 +311,7 @@ const ROWS: readonly Row[] = [
   {
     description:
       "rolled back, pessimistic lock without for_update_ts: sends PessimisticRollback with the maximum timestamp",
-    ids: "[TXN-167] [T-27]",
+    ids: "[TXN-167] ",
     lock: lockOf({ ...PESSIMISTIC, lockForUpdateTs: 0n }),
     responses: [ROLLED_BACK],
     requests: ["status p now, pessimistic", "release s at max"],
@@ -329,7 +329,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "expired pessimistic lock on the primary: sends no PessimisticRollback",
-    ids: "[TXN-167] [T-26]",
+    ids: "[TXN-167] ",
     lock: lockOf({ ...PESSIMISTIC, key: bytes("p") }),
     responses: [PESSIMISTIC_ROLLBACK],
     requests: ["status p now, pessimistic"],
@@ -345,7 +345,7 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "TTL of 0: sends CheckTxnStatus with the maximum current_ts, as GC does",
-    ids: "[TXN-162] [T-23]",
+    ids: "[TXN-162] ",
     lock: lockOf({ lockTtl: 0n }),
     responses: [TXN_NOT_FOUND, NOT_EXIST_ROLLBACK],
     options: { mode: "write" },

@@ -48,7 +48,7 @@ function lockOf(key: string, init: MessageInitShape<typeof LockInfoSchema> = {})
   });
 }
 
-test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source but not its resource group", async () => {
+test("[TXN-164] background ResolveLock keeps the reader's request source but not its resource group", async () => {
   const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet" && round === 1) return { ...GET_RESPONSE, error: locked("k") };
@@ -67,7 +67,7 @@ test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source 
   assert.deepEqual(resolve?.context, { requestSource: "report" });
 });
 
-test("[TXN-164] [T-69] lock cleanup continues past a reader's deadline, but stops at a writer's deadline", async () => {
+test("[TXN-164] lock cleanup continues past a reader's deadline, but stops at a writer's deadline", async () => {
   for (const options of [READ, WRITE]) {
     const fixture = scriptedFixture(({ method, operation }) => {
       if (method === "KvCheckTxnStatus") return COMMITTED;
@@ -205,7 +205,7 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
   assert.deepEqual([...new Set(commits)], [OLD_TS + 9n]);
 });
 
-test("[T-30] [TXN-161] two different final statuses for one transaction are a protocol error", async () => {
+test("[TXN-161] two different final statuses for one transaction are a protocol error", async () => {
   const fixture = scriptedFixture(({ method }, round) =>
     method === "KvCheckTxnStatus" ? { ...COMMITTED, commitVersion: LOCK_TS + BigInt(round) } : EMPTY_RESPONSE
   );
@@ -219,7 +219,7 @@ test("[T-30] [TXN-161] two different final statuses for one transaction are a pr
   await checkTwice();
 });
 
-test("[T-30] [TXN-161] a status that is not final is not cached", async () => {
+test("[TXN-161] a status that is not final is not cached", async () => {
   const fixture = scriptedFixture(() => ({
     ...EMPTY_RESPONSE,
     lockTtl: 9_000n,
@@ -232,7 +232,7 @@ test("[T-30] [TXN-161] a status that is not final is not cached", async () => {
   assert.equal(fixture.regions.sent.length, 3);
 });
 
-test("[TXN-168] [T-23] forceResolve() checks each status with the maximum current_ts and rollback_if_not_exist", async () => {
+test("[TXN-168] forceResolve() checks each status with the maximum current_ts and rollback_if_not_exist", async () => {
   const commitTs = OLD_TS + 4n;
   const fixture = scriptedFixture(({ method, body }) => {
     if (method !== "KvCheckTxnStatus") return { ...EMPTY_RESPONSE, errors: [] };
@@ -345,7 +345,7 @@ test("[TXN-168] forceResolve() returns false on a region error and fails if a tr
   );
 });
 
-test("[T-34] [TXN-168] each shared lock is resolved separately, and the enclosing LockInfo is ignored", async () => {
+test("[TXN-168] each shared lock is resolved separately, and the enclosing LockInfo is ignored", async () => {
   const shared = { lockType: Op.SharedPessimisticLock, lockForUpdateTs: LOCK_TS };
   const wrapper = lockOf("s", {
     lockVersion: 77n,
@@ -407,7 +407,7 @@ test("[TXN-160] an unexpected key error from CheckTxnStatus is a protocol error 
   );
 });
 
-test("[T-33] a lock request is retried without lock resolution if the blocking lock was updated less than 300 ms ago", async () => {
+test("a lock request is retried without lock resolution if the blocking lock was updated less than 300 ms ago", async () => {
   const held = (durationToLastUpdateMs: bigint): unknown => {
     const lock = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS, durationToLastUpdateMs };
     return { ...EMPTY_RESPONSE, errors: [locked("k", lock)], results: [], values: [], notFounds: [] };

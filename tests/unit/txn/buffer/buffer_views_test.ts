@@ -135,7 +135,7 @@ test("[TXN-059] discardValues() frees the values and keeps keys and flags, and l
   assert.equal(buffer.flags(A), KEY_FLAG.locked | KEY_FLAG.assertExist);
 });
 
-test("[TXN-061] [T-73] freeze() makes the buffer read-only until every freeze is released", () => {
+test("[TXN-061] freeze() makes the buffer read-only until every freeze is released", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   const checkpoint = buffer.checkpoint();
@@ -208,7 +208,7 @@ test("[TXN-041] [TXN-052] repeated stage() and cleanup() calls use bounded memor
   assert.deepEqual(formatEntries(buffer.entries()), ["b stays"]);
 });
 
-test("[TXN-053] [T-75] compaction preserves the values that a checkpoint needs", () => {
+test("[TXN-053] compaction preserves the values that a checkpoint needs", () => {
   const buffer = new WriteBuffer();
   for (let i = 0; i < 20; i++) buffer.put(b(`k${i}`), b(`old ${i}`));
   const before = formatEntries(buffer.entries());
@@ -224,7 +224,7 @@ test("[TXN-053] [T-75] compaction preserves the values that a checkpoint needs",
   assert.deepEqual(formatEntries(buffer.entries()), before);
 });
 
-test("[T-74] put() rejects an empty value, including an empty subarray", () => {
+test("put() rejects an empty value, including an empty subarray", () => {
   const buffer = new WriteBuffer();
   for (const empty of [new Uint8Array(0), new Uint8Array(8).subarray(4, 4)]) {
     assert.throws(() => buffer.put(A, empty), RangeError);

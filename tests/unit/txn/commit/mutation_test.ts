@@ -73,9 +73,9 @@ const ROWS: readonly Row[] = [
 
 for (const [description, kind, flags, overrides, op] of ROWS) {
   const ids = overrides.isFiltered === true && overrides.lock !== undefined
-    ? "[TXN-034] [TXN-037] [T-44]"
+    ? "[TXN-034] [TXN-037] "
     : flags.includes("newly-inserted")
-    ? "[TXN-034] [T-45]"
+    ? "[TXN-034] "
     : "[TXN-034]";
   test(`${ids} ${description} is committed as ${op ?? "nothing"}`, () => {
     const bufferedKey: BufferedKey = {

@@ -178,7 +178,7 @@ test("[TXN-190] key errors map to their error classes, and startTs is undefined 
   assert.ok(errorOf({ alreadyExist: { key: secret } }) instanceof KeyExistsError);
 });
 
-test("[T-34] locksInError() returns the individual shared locks, not their wrapper", () => {
+test("locksInError() returns the individual shared locks, not their wrapper", () => {
   const wrapper = create(KeyErrorSchema, {
     locked: {
       key: secret,

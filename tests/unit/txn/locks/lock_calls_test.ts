@@ -218,7 +218,7 @@ test("[TXN-115] onlyIfExists does not lock a missing key", async () => {
   }
 });
 
-test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch becomes the primary", async () => {
+test("[TXN-115] with onlyIfExists, the first existing key of a batch becomes the primary", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { c: "3", d: "4", e: "5" });
@@ -237,7 +237,7 @@ test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch beco
   assert.deepEqual(client.bodies("KvPrewrite").map(({ primaryLock }) => text(primaryLock)), ["c"]);
 });
 
-test("[TXN-115] [T-37] a key skipped by onlyIfExists gets no heartbeat, and the next locked key is the primary", async () => {
+test("[TXN-115] a key skipped by onlyIfExists gets no heartbeat, and the next locked key is the primary", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { b: "1" });

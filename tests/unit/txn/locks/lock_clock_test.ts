@@ -107,7 +107,7 @@ test("[TXN-007] [ORA-006] without a cached timestamp, now() waits for PD or fail
   assert.equal(await now(), tsAt(7_000n));
 });
 
-test("[T-22] [TXN-007] [ORA-006] locks expire by TSO time, regardless of the local clock", async () => {
+test("[TXN-007] [ORA-006] locks expire by TSO time, regardless of the local clock", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs, ttlMs: 30_000n });

@@ -81,7 +81,7 @@ test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and prima
   }
 });
 
-test("[T-24] a missing primary is not rolled back before the lock expires", () => {
+test("a missing primary is not rolled back before the lock expires", () => {
   for (const subject of [PUT, PESSIMISTIC]) {
     assert.notEqual(
       LOCK_STEPS[classifyLock(subject, { state: "missing" }, NOT_EXPIRED)],
@@ -90,7 +90,7 @@ test("[T-24] a missing primary is not rolled back before the lock expires", () =
   }
 });
 
-test("[T-22] [TXN-007] [ORA-006] msUntilExpiry() is positive up to and including the last millisecond of the TTL", () => {
+test("[TXN-007] [ORA-006] msUntilExpiry() is positive up to and including the last millisecond of the TTL", () => {
   const startTs = 1_000n << 18n;
   const at = (ms: bigint): bigint => (ms << 18n) + 5n;
   assert.equal(msUntilExpiry(startTs, 3_000, at(1_000n)), 3_001);
@@ -98,7 +98,7 @@ test("[T-22] [TXN-007] [ORA-006] msUntilExpiry() is positive up to and including
   assert.equal(msUntilExpiry(startTs, 3_000, at(4_001n)), 0);
 });
 
-test("[TXN-149] [T-50] readActionOf() reads through locks committed at or before readTs, and ignores locks committed later or rolled back", () => {
+test("[TXN-149] readActionOf() reads through locks committed at or before readTs, and ignores locks committed later or rolled back", () => {
   const rows: [TxnStatus, bigint, string][] = [
     [ALIVE, 10n, "wait"],
     [{ ...ALIVE, isMinCommitTsPushed: true }, 10n, "ignore"],
@@ -112,7 +112,7 @@ test("[TXN-149] [T-50] readActionOf() reads through locks committed at or before
   }
 });
 
-test("[TXN-163] [T-76] small transactions are resolved by key (resolve lock lite) and large ones by region, and an already resolved primary is skipped", () => {
+test("[TXN-163] small transactions are resolved by key (resolve lock lite) and large ones by region, and an already resolved primary is skipped", () => {
   const primary = { key: bytes("p") };
   const modes = [
     resolveModeOf(lock({ txnSize: 511n }), 512),
@@ -124,7 +124,7 @@ test("[TXN-163] [T-76] small transactions are resolved by key (resolve lock lite
   assert.deepEqual(modes, ["keys", "region", "keys", "nothing", "region"]);
 });
 
-test("[TXN-160] [T-26] decodeTxnStatus() distinguishes a released pessimistic lock from a rollback", () => {
+test("[TXN-160] decodeTxnStatus() distinguishes a released pessimistic lock from a rollback", () => {
   const response = { lockTtl: 0n, commitVersion: 0n, action: Action.NoAction };
   const states = [
     decodeTxnStatus({ ...response, lockTtl: 5n }),
@@ -155,7 +155,7 @@ test("[TXN-160] [T-26] decodeTxnStatus() distinguishes a released pessimistic lo
   ]);
 });
 
-test("[TXN-161] [T-29] [T-30] TxnStatusCache is a bounded LRU of final statuses and async commit keys", () => {
+test("[TXN-161] TxnStatusCache is a bounded LRU of final statuses and async commit keys", () => {
   const cache = new TxnStatusCache(2);
   const [firstTxn, secondTxn, thirdTxn] = [1n, 2n, 3n].map((startTs) => ({
     startTs,
@@ -200,7 +200,7 @@ test("[TXN-165] SecondaryStatuses reaches the same outcome in any response order
   assert.deepEqual(rolledBack.outcome(), { state: "rolled-back" });
 });
 
-test("[T-28] a secondary lock without use_async_commit makes lock resolution fall back to 2PC", () => {
+test("a secondary lock without use_async_commit makes lock resolution fall back to 2PC", () => {
   const secondaries = new SecondaryStatuses(lock({ minCommitTs: 10n, useAsyncCommit: true }));
   secondaries.add({ locks: [lock({ useAsyncCommit: true, minCommitTs: 12n })], commitTs: 0n }, 1);
   secondaries.add({ locks: [lock({ minCommitTs: 0n })], commitTs: 0n }, 1);
@@ -219,7 +219,7 @@ test("[TXN-165] contradictory CheckSecondaryLocks responses are a protocol error
   throwsKind(() => wrongTxn.add({ locks: [lock({ lockVersion: 101n })], commitTs: 0n }, 1), "protocol");
 });
 
-test("[T-34] [TXN-171] groupLocks() expands shared locks and groups locks that share a status check", () => {
+test("[TXN-171] groupLocks() expands shared locks and groups locks that share a status check", () => {
   const wrapper = lock({ sharedLockInfos: [lock({ lockVersion: 1n }), lock({ lockVersion: 2n })] });
   assert.deepEqual(expandSharedLock(wrapper).map(({ lockVersion }) => lockVersion), [1n, 2n]);
   const groups = groupLocks([
@@ -234,7 +234,7 @@ test("[T-34] [TXN-171] groupLocks() expands shared locks and groups locks that s
   assert.equal(groups[0]?.first.lockTtl, 9_000n);
 });
 
-test("[T-13] asyncCommitKeys() lists the primary once", () => {
+test("asyncCommitKeys() lists the primary once", () => {
   const keys = asyncCommitKeys(bytes("p"), [bytes("a"), bytes("p"), bytes("b")]);
   assert.deepEqual(keys.map(text), ["p", "a", "b"]);
 });

@@ -50,7 +50,7 @@ test("[TXN-149] a reader ignores a lock committed after its snapshot", async () 
   assert.equal(await fixture.run(snapshot.get("t")), undefined);
 });
 
-test("[T-22] [T-77] a transaction is rolled back only after its primary's TTL expires", async () => {
+test("a transaction is rolled back only after its primary's TTL expires", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("s");
   const startTs = await fixture.ts();
@@ -81,7 +81,7 @@ test("[TXN-160] a reader pushes the min_commit_ts of a live transaction instead 
   assert.deepEqual(await fixture.lockedKeys(), ["p", "s"]);
 });
 
-test("[TXN-162] [T-24] a missing primary is rolled back only after the lock expires", async () => {
+test("[TXN-162] a missing primary is rolled back only after the lock expires", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["s"], { startTs, primary: "p", ttlMs: 2_000n });
@@ -105,7 +105,7 @@ test("[TXN-162] [T-24] a missing primary is rolled back only after the lock expi
   assert.equal((await fixture.prewrite(["y"], { startTs: late, primary: "y" })).length, 1);
 });
 
-test("[TXN-162] [T-23] a lock with a TTL of 0 is resolved immediately", async () => {
+test("[TXN-162] a lock with a TTL of 0 is resolved immediately", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs, ttlMs: 60_000n });
@@ -117,7 +117,7 @@ test("[TXN-162] [T-23] a lock with a TTL of 0 is resolved immediately", async ()
   assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
-test("[TXN-165] [T-09] an abandoned async commit is committed at the largest min_commit_ts of its keys", async () => {
+test("[TXN-165] an abandoned async commit is committed at the largest min_commit_ts of its keys", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.cluster.split("s");
   const startTs = await fixture.ts();
@@ -148,7 +148,7 @@ test("[TXN-165] an async commit with a missing secondary is rolled back on all k
   assert.equal(late.length, 1);
 });
 
-test("[T-28] the status of an async commit with a 2PC secondary lock is determined by its primary alone", async () => {
+test("the status of an async commit with a 2PC secondary lock is determined by its primary alone", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p"], { startTs, primary: "p", secondaries: ["s"], ttlMs: 1_000n });
@@ -160,7 +160,7 @@ test("[T-28] the status of an async commit with a 2PC secondary lock is determin
   assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
-test("[TXN-161] [T-29] a cached async commit status resolves all keys without CheckTxnStatus", async () => {
+test("[TXN-161] a cached async commit status resolves all keys without CheckTxnStatus", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s", "t"], { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n });
@@ -177,7 +177,7 @@ test("[TXN-161] [T-29] a cached async commit status resolves all keys without Ch
   assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
-test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released without affecting newer locks or the transaction", async () => {
+test("[TXN-167] an expired pessimistic lock is released without affecting newer locks or the transaction", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.lockPessimistically(["p", "s"], { startTs, primary: "p", ttlMs: 1_000n });
@@ -206,7 +206,7 @@ test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released without af
   assert.deepEqual(await fixture.prewrite(["u"], { startTs, primary: "u" }), []);
 });
 
-test("[TXN-160] [T-25] a pessimistic lock with a stale primary is rolled back, and the transaction's other locks are kept", async () => {
+test("[TXN-160] a pessimistic lock with a stale primary is rolled back, and the transaction's other locks are kept", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.lockPessimistically(["real"], { startTs, primary: "real", ttlMs: 60_000n });
@@ -222,7 +222,7 @@ test("[TXN-160] [T-25] a pessimistic lock with a stale primary is rolled back, a
   assert.deepEqual(await fixture.lockedKeys(), ["real", "was"]);
 });
 
-test("[TXN-163] [T-76] a large transaction is resolved with one request per region", async () => {
+test("[TXN-163] a large transaction is resolved with one request per region", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.cluster.split("m");
   const startTs = await fixture.ts();
@@ -236,7 +236,7 @@ test("[TXN-163] [T-76] a large transaction is resolved with one request per regi
   assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
-test("[TXN-164] [T-69] background lock resolution continues after the reader aborts", async () => {
+test("[TXN-164] background lock resolution continues after the reader aborts", async () => {
   await using fixture = await SnapshotFixture.start();
   const startTs = await fixture.ts();
   await fixture.prewrite(["p", "s"], { startTs });
@@ -272,7 +272,7 @@ test("[TXN-170] getOutcome() waits for a live transaction and rolls back one wit
   assert.equal((await fixture.prewrite(["n"], { startTs: unknownStartTs })).length, 1);
 });
 
-test("[TXN-168] [T-66] forceResolve() resolves live 2PC, async commit and pessimistic locks", async () => {
+test("[TXN-168] forceResolve() resolves live 2PC, async commit and pessimistic locks", async () => {
   await using fixture = await SnapshotFixture.start();
   const [twoPcStartTs, asyncStartTs, pessimisticStartTs] = [
     await fixture.ts(),
@@ -351,7 +351,7 @@ test("[TXN-169] a lock wait is listed while the reader is blocked and removed af
   assert.ok(fixture.events.some((event) => event.type === "lock" && event.action === "wait"));
 });
 
-test('[T-48] [TXN-141] a read at "latest" is blocked only by the first lock that it encounters', async () => {
+test('[TXN-141] a read at "latest" is blocked only by the first lock that it encounters', async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("s");
   const first = await fixture.ts();

@@ -74,7 +74,7 @@ test("[TXN-183] ScanLock requests another page in the same region after a full p
   assert.deepEqual([count, resolved.length, new Set(resolved).size], [1031, 1031, 1031]);
 });
 
-test("[TXN-183] [T-34] shared locks count toward the page limit, and the next page rescans the key if a page ends in shared locks", async () => {
+test("[TXN-183] shared locks count toward the page limit, and the next page rescans the key if a page ends in shared locks", async () => {
   const shared = (key: string, count: number): LockInfo =>
     create(LockInfoSchema, {
       key: utf8Encode(key),

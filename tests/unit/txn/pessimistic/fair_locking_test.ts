@@ -79,7 +79,7 @@ test("[TXN-121] without a conflict, the lock has the request's for_update_ts", a
   await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
-test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases those unused for two attempts", async () => {
+test("[TXN-121] a retry reuses the previous attempt's locks and releases those unused for two attempts", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -110,7 +110,7 @@ test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases 
   assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
-test("[TXN-121] [T-40] a retry locks a key again if it needs an existence check or a value that is not cached", async () => {
+test("[TXN-121] a retry locks a key again if it needs an existence check or a value that is not cached", async () => {
   await using fixture = await startTxnFixture();
   const other = await openRecording(fixture);
   await seed(fixture, other, { a: "1" });
@@ -140,7 +140,7 @@ test("[TXN-121] [T-40] a retry locks a key again if it needs an existence check 
   assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
-test("[TXN-121] [T-40] a LockedWithConflict result caches the value for the retry", async () => {
+test("[TXN-121] a LockedWithConflict result caches the value for the retry", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -161,7 +161,7 @@ test("[TXN-121] [T-40] a LockedWithConflict result caches the value for the retr
   assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
-test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again and moves the heartbeat", async () => {
+test("[TXN-121] a retry with a new primary locks its keys again and moves the heartbeat", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -197,7 +197,7 @@ test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again an
   await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
-test("[TXN-121] [T-40] a retry locks a key again once the lock is 18 s old", async () => {
+test("[TXN-121] a retry locks a key again once the lock is 18 s old", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -238,7 +238,7 @@ test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belo
   assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
-test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the previous attempt", async () => {
+test("[TXN-121] a failed multi-key call also releases its keys from the previous attempt", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const holder = await begin(fixture, await openRecording(fixture));
@@ -274,7 +274,7 @@ test("[TXN-121] [TXN-124] fair locking rejects shared locks and a nested startFa
   await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
-test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async () => {
+test("[TXN-121] cancelFair() leaves no lock, primary or heartbeat", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -291,7 +291,7 @@ test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async
   assert.deepEqual(fair.held, []);
 });
 
-test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, and its heartbeat", async () => {
+test("[TXN-121] cancelFair() keeps a primary from before the statement, and its heartbeat", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -311,7 +311,7 @@ test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, a
   assert.deepEqual(await fair.heartbeats(30_000), []);
 });
 
-test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no lock, primary or heartbeat", async () => {
+test("[TXN-121] a statement whose last attempt locked nothing leaves no lock, primary or heartbeat", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -329,7 +329,7 @@ test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no l
   await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
-test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is released", async () => {
+test("[TXN-121] the heartbeat stops when the statement's only lock is released", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -345,7 +345,7 @@ test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is rel
   await fixture.clock.run(locks.rollBack(fair.operation()));
 });
 
-test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", async () => {
+test("[TXN-121] an exception in doneFair() still ends the statement", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;
@@ -367,7 +367,7 @@ test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", asy
   assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
-test("[TXN-121] [T-42] an insert checks existence against a lock reused from the previous attempt", async () => {
+test("[TXN-121] an insert checks existence against a lock reused from the previous attempt", async () => {
   await using fixture = await startTxnFixture();
   await seed(fixture, await openRecording(fixture), { a: "1" });
   const fair = await openLocks(fixture);
@@ -386,7 +386,7 @@ test("[TXN-121] [T-42] an insert checks existence against a lock reused from the
   assert.deepEqual(await lockedKeys(fixture, fair), []);
 });
 
-test("[TXN-121] [T-42] an insert that finds a newer version fails with a write conflict, and the retry fails with KeyExistsError", async () => {
+test("[TXN-121] an insert that finds a newer version fails with a write conflict, and the retry fails with KeyExistsError", async () => {
   await using fixture = await startTxnFixture();
   const fair = await openLocks(fixture);
   const { locks } = fair;

@@ -19,7 +19,7 @@ import {
 
 const REGIONS = ["a", "n", "z"];
 
-test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all of its keys", async () => {
+test("[TXN-116] [TXN-118] a lock call that fails on one key releases all of its keys", async () => {
   await using fixture = await startRecording({ splitKeys: ["m", "t"] });
   const { client, clock } = fixture;
   const holder = await begin(fixture, client);
@@ -47,7 +47,7 @@ test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all 
   assert.equal(await valueOf(fixture, client, "b"), "1");
 });
 
-test("[TXN-116] [T-35] the pessimistic rollback of a key locked with a conflict uses the conflict timestamp", async () => {
+test("[TXN-116] the pessimistic rollback of a key locked with a conflict uses the conflict timestamp", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const other = await openRecording(fixture);
@@ -99,7 +99,7 @@ test("[TXN-116] a failed first lock call resets the primary and stops its heartb
   assert.equal(await valueOf(fixture, client, "z"), "1");
 });
 
-test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", async () => {
+test("[TXN-116] an aborted or timed-out lock call releases its locks", async () => {
   await using fixture = await startRecording({ splitKeys: ["m"] });
   const { client, clock } = fixture;
   for (const interruption of ["abort", "timeout"] as const) {
@@ -125,7 +125,7 @@ test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", as
   }
 });
 
-test("[TXN-116] [T-70] a single key is released if its lock response is lost", async () => {
+test("[TXN-116] a single key is released if its lock response is lost", async () => {
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
   const txn = await begin(fixture, client);
@@ -170,7 +170,7 @@ test("[TXN-116] a key is not locked again until its pending pessimistic rollback
   assert.equal(await valueOf(fixture, client, "b"), "2");
 });
 
-test("[TXN-116] [T-42] an insert that failed in a statement is checked again when retried", async () => {
+test("[TXN-116] an insert that failed in a statement is checked again when retried", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const other = await openRecording(fixture);
@@ -190,7 +190,7 @@ test("[TXN-116] [T-42] an insert that failed in a statement is checked again whe
   assert.equal(await valueOf(fixture, client, "a"), "2");
 });
 
-test("[TXN-116] [T-42] an insert whose lock timed out is still checked at commit", async () => {
+test("[TXN-116] an insert whose lock timed out is still checked at commit", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const holder = await begin(fixture, client);
@@ -240,7 +240,7 @@ test("[TXN-120] [TXN-116] a deadlock error includes the wait chain and fails onl
   await clock.run(firstTxn.commit());
 });
 
-test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are released", async () => {
+test("[TXN-116] a deadlock is reported only after the call's keys are released", async () => {
   await using fixture = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = fixture;
   const order: string[] = [];

@@ -51,7 +51,7 @@ test("[TXN-113] a lock call queued behind another honors its own timeout and sig
   await clock.run(txn.rollback());
 });
 
-test("[TXN-112] [T-39] concurrent calls lock a key once, and the transaction commits", async () => {
+test("[TXN-112] concurrent calls lock a key once, and the transaction commits", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { a: "1" });
@@ -145,7 +145,7 @@ test("[TXN-121] a lock from a statement's previous attempt is released if the ca
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
-test("[TXN-116] [T-70] a transaction whose callback times out also rolls back the locks whose response was lost", async () => {
+test("[TXN-116] a transaction whose callback times out also rolls back the locks whose response was lost", async () => {
   await using fixture = await startRecording();
   const { client, clock, cluster } = fixture;
   const lostLockResponses = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropResponse());

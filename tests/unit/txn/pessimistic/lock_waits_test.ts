@@ -37,7 +37,7 @@ function statusChecks({ sent }: RecordingClient): bigint[] {
     .map(({ body }) => (body as CheckTxnStatusRequest).lockTs);
 }
 
-test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately with the lock holder's startTs in the error", async () => {
+test("[TXN-113] waitMs 0 sends a wait_timeout of -1 and fails immediately with the lock holder's startTs in the error", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   for (const fairLocking of [true, false]) {
@@ -61,7 +61,7 @@ test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately
   }
 });
 
-test("[TXN-113] [T-32] waitMs is split across requests whose wait_timeout is at most 1 s and never 0", async () => {
+test("[TXN-113] waitMs is split across requests whose wait_timeout is at most 1 s and never 0", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   for (const fairLocking of [true, false]) {
@@ -144,7 +144,7 @@ test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
   await clock.run(txn.rollback());
 });
 
-test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with a final no-wait request", async () => {
+test("[TXN-113] a lock resolved after waitMs has elapsed is acquired with a final no-wait request", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const crashedClient = await openRecording(fixture, {
@@ -166,7 +166,7 @@ test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with
   await clock.run(txn.rollback());
 });
 
-test("[TXN-117] [T-77] a waiter honors the primary's heartbeats even if the secondary's TTL has expired", async () => {
+test("[TXN-117] a waiter honors the primary's heartbeats even if the secondary's TTL has expired", async () => {
   await using fixture = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = fixture;
   const holder = await begin(fixture, await openRecording(fixture));
@@ -197,7 +197,7 @@ function withLockUpdateAge(ms: bigint): Interceptor {
   };
 }
 
-test("[TXN-117] [T-33] a waiter skips CheckTxnStatus if the lock was updated less than 300 ms ago", async () => {
+test("[TXN-117] a waiter skips CheckTxnStatus if the lock was updated less than 300 ms ago", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const holder = await begin(fixture, await openRecording(fixture));
@@ -217,7 +217,7 @@ test("[TXN-117] [T-33] a waiter skips CheckTxnStatus if the lock was updated les
   await clock.run(holder.rollback());
 });
 
-test("[TXN-117] [T-34] CheckTxnStatus is sent for each holder of a shared lock, never for the wrapper LockInfo", async () => {
+test("[TXN-117] CheckTxnStatus is sent for each holder of a shared lock, never for the wrapper LockInfo", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   const crashedClient = await openRecording(fixture, {
@@ -247,7 +247,7 @@ test("[TXN-117] [T-34] CheckTxnStatus is sent for each holder of a shared lock, 
   await clock.run(txn.rollback());
 });
 
-test("[TXN-117] [T-33] [T-34] a recently updated shared lock is not resolved", async () => {
+test("[TXN-117] a recently updated shared lock is not resolved", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const sharedHolder = await begin(fixture, client);

@@ -147,7 +147,7 @@ test("[TXN-124] [TXN-119] a rollback keeps other transactions' shared locks on t
   assert.deepEqual(await locksIn(fixture, client), []);
 });
 
-test("[TXN-124] [T-43] a failed statement keeps its shared locks, which are committed with the transaction", async () => {
+test("[TXN-124] a failed statement keeps its shared locks, which are committed with the transaction", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);

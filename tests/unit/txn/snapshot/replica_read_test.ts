@@ -186,7 +186,7 @@ test("[REG-060] [REG-041] [TXN-154] [OBS-034] [OBS-035] ReadDetails counts leade
   assert.deepEqual(other.replicas, details.replicas);
 });
 
-test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on the leader", async () => {
+test("[TXN-151] a stale read that hits a lock resolves it and retries on the leader", async () => {
   await using fixture = await Fixture.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = fixture;
   await fixture.put("k", "old");

@@ -38,7 +38,7 @@ async function setSafePoint(fixture: SnapshotFixture, target: bigint, isCollecti
   if (isCollecting) await fixture.run(unary(transport, address, PD.method.advanceGCSafePoint, request));
 }
 
-test("[TXN-012] [T-55] every kind of read fails below the safe point, and a snapshot at the safe point can still read", async () => {
+test("[TXN-012] every kind of read fails below the safe point, and a snapshot at the safe point can still read", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a");
   const oldSnapshot = await fixture.snapshot({ cacheBytes: 0 });

@@ -76,7 +76,7 @@ test("[TXN-144] the cache copies keys and values on set() and get()", () => {
   assert.equal(text(cache.get(bytes("k"), false)?.value ?? bytes("")), "v");
 });
 
-test('[TXN-144] [T-47] scans, "latest" reads and cacheBytes 0 bypass the cache', async () => {
+test('[TXN-144] scans, "latest" reads and cacheBytes 0 bypass the cache', async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a", "b");
   const requests = async (...reads: (() => Promise<unknown>)[]): Promise<Record<string, number>> => {

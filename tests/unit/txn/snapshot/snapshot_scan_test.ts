@@ -46,7 +46,7 @@ async function leaveLocks(fixture: SnapshotFixture, pick: (bound: number) => num
   return visible;
 }
 
-test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batch gets return exactly the committed keys despite leftover locks", async () => {
+test("[TXN-146] [TXN-147] scans and batch gets return exactly the committed keys despite leftover locks", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     await using fixture = await SnapshotFixture.start();
     const random = new SeededRandom(seed);
@@ -98,7 +98,7 @@ test("[TXN-142] batchGet() sends at most 5120 keys per request", async () => {
   assert.deepEqual(fixture.takeCalls(), { KvBatchGet: 3 });
 });
 
-test("[TXN-146] [T-53] a reverse scan stays correct if regions split or merge between pages", async () => {
+test("[TXN-146] a reverse scan stays correct if regions split or merge between pages", async () => {
   await using fixture = await SnapshotFixture.start();
   const keys = ["a", "b", "c", "d", "e", "f", "g"];
   await fixture.put(...keys);

@@ -45,7 +45,7 @@ test("[TXN-142] batchGet() spans regions, keeps the request order and omits miss
   );
 });
 
-test("[TXN-146] [T-53] scans span regions in both directions, with limits and bounds", async () => {
+test("[TXN-146] scans span regions in both directions, with limits and bounds", async () => {
   await using fixture = await SnapshotFixture.start();
   await fixture.put("a", "b", "c", "m", "n", "z");
   await fixture.cluster.split("c");
@@ -62,7 +62,7 @@ test("[TXN-146] [T-53] scans span regions in both directions, with limits and bo
   assert.deepEqual(entries.map(({ key, value }) => [text(key), text(value)]), [["m", "m!"]]);
 });
 
-test("[TXN-146] [T-52] a scan rereads locked keys individually and continues after a fully locked page", async () => {
+test("[TXN-146] a scan rereads locked keys individually and continues after a fully locked page", async () => {
   for (const isKeysOnly of [false, true]) {
     for (const reverse of [false, true]) {
       await using fixture = await SnapshotFixture.start();
@@ -106,7 +106,7 @@ test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and not-found results are c
   assert.deepEqual([merged.cacheHits, merged.requests.get("KvGet")?.count], [8, 4]);
 });
 
-test("[TXN-145] [T-58] getVersioned() returns the commitTs even if the value was cached without it", async () => {
+test("[TXN-145] getVersioned() returns the commitTs even if the value was cached without it", async () => {
   await using fixture = await SnapshotFixture.start();
   const commitTs = await fixture.put("a", "b");
   const snapshot = await fixture.snapshot();
@@ -131,7 +131,7 @@ test("[TXN-145] getVersioned() waits for a committed lock to be resolved, becaus
   assert.equal(fixture.takeCalls()["KvGet"], 2);
 });
 
-test('[TXN-140] [T-47] a "latest" snapshot allows only point reads and caches nothing', async () => {
+test('[TXN-140] a "latest" snapshot allows only point reads and caches nothing', async () => {
   await using fixture = await SnapshotFixture.start();
   const latest = await fixture.snapshot({ ts: "latest" });
   assert.equal(await fixture.run(latest.get("a")), undefined);
@@ -166,7 +166,7 @@ test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails 
   );
 });
 
-test("[TXN-012] [T-55] SafePointCache.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
+test("[TXN-012] SafePointCache.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
   await using fixture = await SnapshotFixture.start();
   const oldSnapshot = await fixture.snapshot();
   await fixture.put("a");

@@ -147,7 +147,7 @@ test("[TXN-121] a statement that locks before it reads needs no retry after a co
   }
 });
 
-test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its locks", async () => {
+test("[TXN-121] an exception undoes a statement's writes and releases its locks", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   const txn = await begin(fixture, client);
@@ -237,7 +237,7 @@ test("[TXN-121] the whole transaction is retried if a statement exceeds maxRuns"
   await clock.run(txn.rollback());
 });
 
-test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the same lock call", async () => {
+test("[TXN-121] a statement is retried after a deadlock on keys of the same lock call", async () => {
   await using fixture = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = fixture;
   let unblock = (): void => {};
@@ -452,7 +452,7 @@ test("[TXN-121] concurrent increments lose no update and retry no transaction", 
   }
 });
 
-test("[TXN-122] [T-39] the commit fails if a delayed request replaced the lock with another for_update_ts", async () => {
+test("[TXN-122] the commit fails if a delayed request replaced the lock with another for_update_ts", async () => {
   await using fixture = await startTxnFixture();
   const { clock } = fixture;
   for (const fairLocking of [true, false]) {
@@ -488,7 +488,7 @@ async function sendDelayedLock(
   await fixture.clock.run(sendToKey(session.routing, utf8Encode("a"), { request, operation }));
 }
 
-test("[TXN-122] [T-39] a prewrite carries a for_update_ts constraint for every locked key", async () => {
+test("[TXN-122] a prewrite carries a for_update_ts constraint for every locked key", async () => {
   await using fixture = await startRecording({ splitKeys: ["m"] });
   const { client, clock } = fixture;
   const txn = await begin(fixture, client, { commit: "2pc" });

@@ -116,7 +116,7 @@ test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimis
   await clock.run(next.rollback());
 });
 
-test("[TXN-125] [T-43] a lazy insert undone by a savepoint or statement is not checked", async () => {
+test("[TXN-125] a lazy insert undone by a savepoint or statement is not checked", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { a: "1", b: "1" });

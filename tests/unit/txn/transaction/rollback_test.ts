@@ -127,7 +127,7 @@ test("[TXN-119] a transaction is rolled back when it is disposed or its callback
   assert.equal(await valueOf(fixture, client, "a"), undefined);
 });
 
-test("[TXN-118] [T-43] locks survive a savepoint or statement rollback and are held until commit", async () => {
+test("[TXN-118] locks survive a savepoint or statement rollback and are held until commit", async () => {
   await using fixture = await startRecording();
   const { client, clock } = fixture;
   await seed(fixture, client, { a: "1" });

@@ -155,7 +155,7 @@ async function readOnce({ fixture, rng, txn, model, label }: Run): Promise<void>
   assert.deepEqual([...actual].map(([item, stored]) => [text(item), text(stored)]), expected, label);
 }
 
-test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model of the snapshot plus buffered writes", async () => {
+test("[TXN-030] [TXN-031] [TXN-032] random reads and scans match a model of the snapshot plus buffered writes", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     await using fixture = await startTxnFixture();
     const { txns } = await fixture.open();
