@@ -30,6 +30,9 @@ import { openTransport } from "../rpc/http2/settings_transport.ts";
 import { HEALTH_FEEDBACK } from "../rpc/capabilities.ts";
 import { supports } from "../rpc/server_version.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
+import { Admission } from "../rpc/admission/admission.ts";
+import { noopObserver } from "../observe/events.ts";
+import { createOverloadWarning } from "../observe/overload_warning.ts";
 import { StoreClient } from "../rpc/store/client.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
 import type { TransportFactory } from "../rpc/http2/transport.ts";
@@ -99,7 +102,17 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const endpoints = parsePdAddresses(options.endpoints);
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   const { transport, idleDetector, close } = await openTransport(settings, isTls, options.transport);
-  const running = new InFlightCalls(idleDetector);
+  const { observe, environment: { clock } } = settings;
+  const warn = createOverloadWarning(clock, observe);
+  const running = new InFlightCalls(idleDetector, {
+    maxPendingCalls: settings.maxPendingCalls,
+    onRejected: (error) => {
+      observe({ type: "call-rejected" });
+      warn(error);
+    },
+  });
+  const observer = observe === noopObserver ? undefined : observe;
+  const admission = new Admission({ clock, observer, calls: running, onRejected: warn });
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
@@ -111,7 +124,7 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
     if (prefetchKeyspace !== undefined) pd.mode.refreshIfStale(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
     const ownsTransport = transport !== options.transport;
-    return createCoreLayers(pd, { ...options, running, transport, ownsTransport, keyspace });
+    return createCoreLayers(pd, { ...options, running, admission, transport, ownsTransport, keyspace });
   } catch (error) {
     await pd.close();
     throw error;
@@ -178,16 +191,18 @@ interface ConnectedOptions extends CoreOptions {
   readonly transport: CachingTransport;
   readonly ownsTransport: boolean;
   readonly running: InFlightCalls;
+  readonly admission: Admission;
   readonly keyspace: KeyspaceIdentity | undefined;
 }
 
 function createStoreLayers(
-  { settings, transport, ownsTransport, running: { idleDetector } }: ConnectedOptions,
+  { settings, transport, ownsTransport, admission, running: { idleDetector } }: ConnectedOptions,
   { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiCodecSelector },
 ): StoreLayers {
   const { environment, observe } = settings;
   const { meta } = pd;
   const client = new StoreClient({
+    admission,
     idleDetector,
     transport,
     // `close()` cancels unary calls by closing the transport.
@@ -247,7 +262,7 @@ function createSafeTsStores({ meta }: PdService, targets: StoreTargets): SafeTsS
 }
 
 function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
-  const { settings, running, transport, keyspace, prefetches, throttleOf } = options;
+  const { settings, running, admission, transport, keyspace, prefetches, throttleOf } = options;
   const { environment, observe } = settings;
   const keys = createKeyCodec(settings, keyspace, "raw");
   const api = createApiCodec(keys, keyspace?.name);
@@ -293,13 +308,28 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       settings: cacheSettings,
       observe,
     });
-    const regionSender = new RegionSender({ client, regions, stores, loader, api, settings, clusterId });
+    const regionSender = new RegionSender({
+      client,
+      admission,
+      regions,
+      stores,
+      loader,
+      api,
+      settings,
+      clusterId,
+    });
     const { resourceGroup } = settings;
     const throttledSender = throttle?.wrap(regionSender) ?? regionSender;
     const sender = resourceGroup === undefined
       ? throttledSender
       : withDefaultResourceGroup(throttledSender, resourceGroup);
-    return { regions, sender, concurrency: settings.regionConcurrency };
+    return {
+      regions,
+      sender,
+      concurrency: settings.regionConcurrency,
+      reserve: ({ leader }, operation, withinMs) =>
+        admission.reserve(leader.store.address, operation, withinMs),
+    };
   };
 
   let raw: ModeLayers | undefined;

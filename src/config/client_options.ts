@@ -316,9 +316,17 @@ export interface ClientOptions {
    * Maximum in-flight requests per store; further requests are queued. An abandoned request counts until its
    * server-side timeout expires. Requests of 64 KiB or more are counted separately.
    *
-   * @default {16384} bounds memory use when a store stalls
+   * @default {16384} admission control allows fewer while a store is congested
    */
   readonly maxInFlightRequests?: number | undefined;
+  /**
+   * Maximum pending calls, whatever they wait for; further calls fail with `overloaded`. Calls inside a
+   * transaction do not count. Above 1,024, neither does the largest group of calls that were started at once,
+   * as with `Promise.all()`.
+   *
+   * @default {65536} bounds memory use during an overload or an outage
+   */
+  readonly maxPendingCalls?: number | undefined;
   /**
    * Maximum concurrent requests of one call that spans several regions or batches.
    *
@@ -692,6 +700,7 @@ export const CLIENT_SCHEMA: schema.Of<CurrentOptions, ConvertedOptions> = schema
   overloadThreshold: schema.number(0).default(200),
   compression: schema.oneOf("none", "gzip").default("none"),
   maxInFlightRequests: schema.integer(1).default(16_384),
+  maxPendingCalls: schema.integer(1).default(65_536),
   regionConcurrency: schema.integer(1).default(32),
   regionCacheBytes: schema.integer(1).default(defaultMemoryLimit({ standardMib: 64, workersMib: 8 })),
   regionCacheTtlMs: schema.duration.default(600_000),

@@ -97,6 +97,24 @@ export type ClientEvent =
     readonly waiting: number;
   }
   | {
+    /** The state of a store's admission control. Emitted about ten times a second while requests wait. */
+    readonly type: "admission";
+    readonly address: string;
+    /** `writes` also has the reads of transactions. */
+    readonly lane: "reads" | "writes";
+    /** How many requests may be in flight; undefined if the store is not congested. */
+    readonly window: number | undefined;
+    readonly waiting: number;
+    /** The longest wait of a request that was sent since the previous event. */
+    readonly queueMs: number;
+    /** Requests rejected with `overloaded` since the previous event. */
+    readonly rejected: number;
+  }
+  | {
+    /** A call was rejected with `overloaded` because of `maxPendingCalls`. */
+    readonly type: "call-rejected";
+  }
+  | {
     /** The streams to idle stores were closed; see `idleCloseMs`. */
     readonly type: "idle-close";
     readonly stores: number;

@@ -7,6 +7,7 @@ import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Operation } from "../async/operation/operation.ts";
 import type { Tracing } from "../async/operation/tracing.ts";
+import type { Work } from "../async/operation/work.ts";
 import { nativeSignal } from "../async/sync/abort.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { BurstLimiter } from "../async/time/time_slice.ts";
@@ -32,6 +33,8 @@ export interface CallEnvironment {
   readonly onUse?: (() => void) | undefined;
   /** The timings of the enclosing call. */
   readonly times?: LatencyBreakdown | undefined;
+  /** The transaction that the calls belong to. They do not count toward `maxPendingCalls`. */
+  readonly work?: Work | undefined;
   /** Overrides {@linkcode spanFor}. */
   readonly spanFor?: ((name: string) => SpanWrapper | undefined) | undefined;
 }
@@ -42,6 +45,8 @@ export interface OperationInit {
   readonly options: CallOptions | undefined;
   /** The view's default options. If both the view and the call have a signal, either aborts the call. */
   readonly defaults: CallOptions;
+  /** The scan that the call belongs to. */
+  readonly work?: Work | undefined;
 }
 
 export type SpanWrapper = <T>(work: () => Promise<T>) => Promise<T>;
@@ -99,6 +104,7 @@ export class PublicCall {
   readonly #name: string;
   readonly #options: CallOptions | undefined;
   readonly #defaults: CallOptions;
+  readonly #work: Work | undefined;
   /** Undefined unless the call emits events. */
   readonly #startedAt: number | undefined;
   #operation: Operation | undefined;
@@ -107,8 +113,9 @@ export class PublicCall {
   #error: ErrorKind | "other" | undefined;
   #isInFlight = false;
 
-  constructor(client: CallEnvironment, { name, options, defaults }: OperationInit) {
+  constructor(client: CallEnvironment, { name, options, defaults, work }: OperationInit) {
     this.#client = client;
+    this.#work = work;
     this.#name = name;
     this.#options = options;
     this.#defaults = defaults;
@@ -126,7 +133,7 @@ export class PublicCall {
 
   /** Creates the operation; see {@linkcode begin}. */
   begin(): Operation {
-    const start = { name: this.#name, options: this.#options, defaults: this.#defaults };
+    const start = { name: this.#name, options: this.#options, defaults: this.#defaults, work: this.#work };
     this.#times?.addStep("turn", this.#elapsedMs());
     return this.#operation = begin(this.#client, start, this.#times);
   }
@@ -149,7 +156,7 @@ export class PublicCall {
   }
 
   leave(): void {
-    if (this.#isInFlight) this.#client.running?.leave();
+    if (this.#isInFlight) leave(this.#client);
   }
 
   /** Emits `call`, and `slow-call` if it applies. */
@@ -178,15 +185,24 @@ export function admit(client: CallEnvironment, name: string): Promise<void> | un
   return client.limiter?.enter();
 }
 
-function enter({ running, isAdmitted }: CallEnvironment, name: string): void {
+function enter(client: CallEnvironment, name: string): void {
+  const { running, isAdmitted } = client;
   if (isAdmitted !== true) running?.assertOpen(name);
-  running?.enter();
+  running?.enter(isNested(client));
+}
+
+function leave(client: CallEnvironment): void {
+  client.running?.leave(isNested(client));
+}
+
+function isNested({ work, isInternal }: CallEnvironment): boolean {
+  return work !== undefined || isInternal === true;
 }
 
 /** Creates an admitted call's operation. Throws if the client is closed, the signal aborted or an option invalid. */
 export function begin(
   client: CallEnvironment,
-  { name, options, defaults }: OperationInit,
+  { name, options, defaults, work }: OperationInit,
   times: LatencyBreakdown | undefined = client.times,
 ): Operation {
   const { settings, closing } = client;
@@ -204,7 +220,17 @@ export function begin(
   const { environment, observe: observer, tracer, lockBackoffMs } = settings;
   const deadline = Deadline.after(environment.clock, timeoutMs, signal);
   const tracing = tracer?.nested;
-  return new Operation(name, { deadline, environment, observer, closing, times, tracing, lockBackoffMs });
+  return new Operation(name, {
+    deadline,
+    environment,
+    observer,
+    closing,
+    times,
+    tracing,
+    lockBackoffMs,
+    work: client.work ?? work,
+    calls: client.running,
+  });
 }
 
 /**
@@ -220,7 +246,7 @@ export async function runCompound<S extends CallEnvironment, T>(
   try {
     return await work(admittedSession(session));
   } finally {
-    session.running?.leave();
+    leave(session);
   }
 }
 

@@ -54,6 +54,8 @@ const LOG_LEVELS = {
   "flush": "debug",
   "latch": undefined,
   "batch-blocked": undefined,
+  "admission": undefined,
+  "call-rejected": undefined,
   "idle-close": undefined,
   "lock-resolution": undefined,
   "units": undefined,

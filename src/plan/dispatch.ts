@@ -35,6 +35,10 @@ export interface Routing {
   readonly sender: RequestSender;
   /** Maximum concurrent requests of one operation. */
   readonly concurrency: number;
+  /** Waits for a commit's turn at the region's leader; see `Admission.reserve()`. */
+  readonly reserve?:
+    | ((region: Region, operation: Operation, withinMs: number) => Promise<() => void>)
+    | undefined;
 }
 
 /** The client state for the calls of one data mode. */

@@ -2,6 +2,7 @@
 
 import { prefetch } from "../async/sync/queue.ts";
 import type { Operation } from "../async/operation/operation.ts";
+import { Work } from "../async/operation/work.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
@@ -60,6 +61,7 @@ export function createScanContext(
   timing?: PageTiming,
 ): ScanContext {
   const { timeoutMs } = options ?? {};
+  const work = new Work();
   return {
     ...NO_PRETENURE,
     regions: session.routing.regions,
@@ -67,7 +69,7 @@ export function createScanContext(
     timing,
     signal: anySignal(defaults.signal, options?.signal),
     nextCall: (signal) =>
-      new PublicCall(session, { name, options: { timeoutMs }, defaults: { ...defaults, signal } }),
+      new PublicCall(session, { name, options: { timeoutMs }, defaults: { ...defaults, signal }, work }),
   };
 }
 

@@ -284,6 +284,7 @@ export class RegionCall<I, O> {
         context: this.#context(target),
       });
     }
+    if (TikvError.is(error) && error.kind === "overloaded") throw error;
     if (deadline.isExpired()) throw deadline.timeoutError(`send ${command.name}`, error);
     if (TikvError.is(error) && error.kind === "cluster-mismatch") {
       return await this.#onClusterMismatch(target, error);

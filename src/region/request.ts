@@ -10,6 +10,8 @@ import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
+import type { Admission } from "../rpc/admission/admission.ts";
+import type { Permit } from "../rpc/admission/lane.ts";
 import { type AttemptRecord, findAttemptRecord } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
@@ -98,6 +100,7 @@ export interface ConsumedUnits extends RequestUnits {
 
 export interface SenderOptions {
   readonly client: Pick<StoreClient, "call" | "closeAddress">;
+  readonly admission?: Pick<Admission, "permit"> | undefined;
   readonly regions: Pick<
     RegionCache,
     "insert" | "invalidate" | "noteStaleEpoch" | "updateLeader" | "updateBuckets" | "keepContext"
@@ -137,22 +140,82 @@ export interface RegionAttempt<I, O> {
 }
 
 /**
- * Sends one attempt and returns its response, with keys still encoded. Throws synchronously if nothing was
- * sent.
+ * Sends one attempt, once the store's admission control lets it, and returns its response with keys still
+ * encoded. If nothing was sent, throws synchronously or rejects with an `RpcError` that says so.
  */
-export function attempt<I, O>(
+export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>): Promise<O> {
+  const { request, request: { command }, operation, operation: { deadline } } = args;
+  const now = options.settings.environment.clock.now();
+  if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
+  const body = request.encoded ??= encodeBody(request);
+  // A request that processes a whole region takes long without any queue.
+  const permit = command.isLong === true ? undefined : options.admission?.permit(args.peer.store.address, {
+    command,
+    operation,
+    attemptTimeoutMs: options.settings.attemptTimeoutMs,
+    bytes: body.length,
+    isUrgent: request.options.context?.priority === HIGH_PRIORITY,
+  });
+  if (permit === undefined) return send(options, args, { now, body, permit });
+  if (permit.tryAcquire(now)) return sendWithPermit(options, args, { now, body, permit });
+  request.sentAt = now;
+  return sendAfterWait(options, args, { now, body, permit });
+}
+
+interface Departure<P extends Permit | undefined> {
+  readonly now: number;
+  readonly body: EncodedMessage;
+  readonly permit: P;
+}
+
+/** The attempt's timeout begins when it is sent, so that the store is told the time that really remains. */
+async function sendAfterWait<I, O>(
+  options: SenderOptions,
+  args: RegionAttempt<I, O>,
+  { now: queuedAt, body, permit }: Departure<Permit>,
+): Promise<O> {
+  const { request, operation } = args;
+  const maxWaitMs = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
+  const error = await new Promise<Error | undefined>((resolve) => permit.wait(resolve, maxWaitMs));
+  const now = options.settings.environment.clock.now();
+  operation.times?.addStep("turn", now - queuedAt);
+  if (error !== undefined) throw error;
+  if (operation.deadline.isExpired()) throw permit.releaseUnsent();
+  return await sendWithPermit(options, args, { now, body, permit });
+}
+
+function sendWithPermit<I, O>(
+  options: SenderOptions,
+  args: RegionAttempt<I, O>,
+  departure: Departure<Permit>,
+): Promise<O> {
+  const { permit } = departure;
+  let response: Promise<O>;
+  try {
+    response = send(options, args, departure);
+  } catch (error) {
+    permit.release();
+    throw error;
+  }
+  if (!permit.isInChannel) {
+    // A guard has failed it, or it waits for an interceptor, a check or an identical request.
+    permit.allowParking();
+    response.then(() => permit.release(), () => permit.release());
+  }
+  return response;
+}
+
+function send<I, O>(
   options: SenderOptions,
   { region, peer, request, operation, kind = "plain", busyThresholdMs = 0, proxy, span }: RegionAttempt<I, O>,
+  { now, body, permit }: Departure<Permit | undefined>,
 ): Promise<O> {
   const { command } = request;
   const { clock } = options.settings.environment;
   const { deadline } = operation;
-  const now = clock.now();
-  if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
   const firstTimeoutMs = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
   const timeoutMs = firstTimeoutMs ?? attemptTimeoutMs(options, command);
   const attemptTimesOutFirst = now + timeoutMs < deadline.at;
-  const body = request.encoded ??= encodeBody(request);
   const { requestTrace } = options.settings;
   const fields = buildContextFields(request, region.leader === peer ? "leader" : "follower", kind);
   const context = encodeContext(options, {
@@ -194,6 +257,7 @@ export function attempt<I, O>(
     isStaleRead: kind === "stale",
     times: operation.times,
     records: request.records,
+    permit,
     onSent: span === undefined ? undefined : () => span.addEvent("sent"),
   });
   if (lateHandler === undefined) return response;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation/operation.ts";
+import { Work } from "../async/operation/work.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import { Instant } from "../async/time/clock.ts";
 import { NO_PRETENURE } from "../bytes/pretenure.ts";
@@ -167,7 +168,9 @@ export class Transactions {
     const { details } = settings;
     // The time spent in the transaction's calls also counts toward the enclosing operation.
     const { times } = operation;
-    const timedSession = times === undefined ? this.#admittedSession : { ...this.#admittedSession, times };
+    // The deadline of `begin()` does not apply to the transaction.
+    const work = operation.work = new Work(operation.name === "begin" ? NO_DEADLINE : operation.deadline);
+    const timedSession = { ...this.#admittedSession, times, work };
     const session = details === undefined ? timedSession : instrumentSession(timedSession, details);
     const locks = details === undefined
       ? this.#dependencies.locks
@@ -271,5 +274,7 @@ export class Transactions {
     );
   }
 }
+
+const NO_DEADLINE = { at: Infinity, startedAt: 0 };
 
 const DEFAULT_PESSIMISTIC_AFTER = 3;

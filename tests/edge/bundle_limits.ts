@@ -7,8 +7,8 @@ import { bundle } from "./workerd.ts";
 
 /** The connect function, the program in this folder that calls it, and the limit in bytes. */
 export const PROGRAMS: readonly (readonly [name: string, file: string, maxBytes: number])[] = [
-  ["connectTxn()", "one_transaction_edge.js", 575_000],
-  ["connect()", "one_transaction.ts", 790_000],
+  ["connectTxn()", "one_transaction_edge.js", 590_000],
+  ["connect()", "one_transaction.ts", 810_000],
 ];
 
 /** Bundles a program without Node built-ins, and checks its size. */

@@ -80,6 +80,8 @@ export interface BackofferOptions {
   readonly budgetMs?: number | undefined;
   /** Overrides the base delay of `txnLockFast`. */
   readonly lockBackoffMs?: number | undefined;
+  /** Throws if the client cannot afford another call that waits for a failed server. */
+  readonly assertMayWait?: ((waitMs: number, cause: unknown) => void) | undefined;
   readonly onWait?: ((wait: BackoffEvent) => void) | undefined;
   /** Aborted when the client closes; interrupts any backoff. */
   readonly closing?: AbortSignal | undefined;
@@ -139,6 +141,8 @@ export class Backoffer {
     if (waitMs === undefined || this.#totalWaitMs + waitMs > this.#budgetMs) {
       throw this.#exhaustedError(name, cause);
     }
+    // The other reasons are waits for other transactions.
+    if (config.exhausted !== "timeout") this.#options.assertMayWait?.(waitMs, cause);
     const { regionId, storeId } = options;
     onWait?.({ reason: name, attempt: attempts + 1, waitMs, regionId, storeId });
     const { closing, tracing } = this.#options;
@@ -170,6 +174,7 @@ export class Backoffer {
     const isLast = remainingMs <= 2 * LAST_ATTEMPT_MS;
     const timeLeftMs = isLast ? remainingMs - 1 : remainingMs - LAST_ATTEMPT_MS;
     const limitMs = Math.max(0, Math.min(maxMs, timeLeftMs, this.#budgetMs - this.#totalWaitMs));
+    this.#options.assertMayWait?.(limitMs, cause);
     const stops: (() => void)[] = [];
     const sleep = (): Promise<boolean> =>
       new Promise((resolve, reject) => {

@@ -10,7 +10,9 @@ import { type CallStep, LatencyBreakdown, type RequestTimings } from "./latency_
 import { markForCallerFrames } from "./caller_frames.ts";
 import type { Environment } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
+import type { InFlightCalls } from "./in_flight_calls.ts";
 import type { Tracing } from "./tracing.ts";
+import { Work } from "./work.ts";
 
 /** The `retry` event, emitted before each backoff. */
 export interface RetryEvent extends BackoffEvent {
@@ -31,6 +33,10 @@ export interface OperationOptions {
   /** Collects the latency breakdown, if the call is observed. */
   readonly times?: LatencyBreakdown | undefined;
   readonly tracing?: Tracing | undefined;
+  /** The scan or transaction that the call belongs to. */
+  readonly work?: Work | undefined;
+  /** The client's pending calls, which limit how many may wait for a retry. */
+  readonly calls?: Pick<InFlightCalls, "assertMayWait"> | undefined;
 }
 
 export interface ForkOptions {
@@ -56,6 +62,8 @@ export class Operation {
   readonly environment: Environment;
   /** The latency breakdown; undefined unless the call is observed. */
   readonly times: LatencyBreakdown | undefined;
+  /** Shared with the operations forked later. */
+  work: Work;
   readonly #options: OperationOptions;
   readonly #parent: Operation | undefined;
   #isolatesUndetermined = false;
@@ -71,6 +79,7 @@ export class Operation {
     this.deadline = options.deadline;
     this.environment = options.environment;
     this.times = options.times;
+    this.work = parent?.work ?? options.work ?? new Work();
     // Copy the options: if the caller's object literal were retained, V8 would pretenure that allocation
     // site.
     this.#options = { ...options };
@@ -136,6 +145,8 @@ export class Operation {
       lockBackoffMs: this.#options.lockBackoffMs,
       closing: this.#options.closing,
       tracing: this.#options.tracing,
+      assertMayWait: (waitMs, cause) =>
+        this.#options.calls?.assertMayWait(this.deadline.elapsedMs() + waitMs, cause),
       onWait: (backoff) => this.#options.observer?.({ type: "retry", operation: this.name, ...backoff }),
     });
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClientEvent, Observer } from "../events.ts";
+import { admissionMetrics } from "./admission.ts";
 import { callMetrics, transactionMetrics } from "./calls.ts";
 import { resourceGroupMetrics } from "./groups.ts";
 import type { InstrumentFactory } from "./instrument.ts";
@@ -22,7 +23,14 @@ export function metricsObserver(createInstrument: InstrumentFactory): Observer {
     otel: "tikv.client.range.destroy.failures",
     unit: "{failure}",
   });
-  const otherRecorders = [resourceGroupMetrics, storeMetrics, connectionMetrics, regionMetrics, tsoMetrics]
+  const otherRecorders = [
+    resourceGroupMetrics,
+    storeMetrics,
+    connectionMetrics,
+    regionMetrics,
+    tsoMetrics,
+    admissionMetrics,
+  ]
     .map((
       createRecorder,
     ) => createRecorder(createInstrument));

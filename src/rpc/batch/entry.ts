@@ -2,8 +2,10 @@
 
 import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
+import type { HeapEntry } from "../../async/time/deadline_heap.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
+import type { Permit } from "../admission/lane.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestTrace } from "../attempt_record.ts";
 import type { BatchItem } from "./wire.ts";
@@ -30,13 +32,14 @@ export interface EntryRequest {
   /** Priority in the queue; higher goes first. */
   readonly priority: number;
   readonly trace?: RequestTrace | undefined;
+  readonly permit?: Permit | undefined;
 }
 
 /**
  * A pending command. It settles on its response, its deadline, the caller's abort or the loss of its stream,
  * whichever comes first.
  */
-export class BatchEntry implements BatchItem, AbortListener {
+export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
   readonly id: number;
   readonly command: Descriptor<unknown, unknown>;
   readonly tag: number;
@@ -49,7 +52,9 @@ export class BatchEntry implements BatchItem, AbortListener {
   readonly priority: number;
   readonly startedAt: number;
   readonly trace: RequestTrace | undefined;
+  readonly permit: Permit | undefined;
   container: EntryContainer | undefined;
+  heapIndex = -1;
   /** Whether it was written to a stream. */
   isSent = false;
   sentAt = 0;
@@ -78,6 +83,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     this.priority = request.priority;
     this.startedAt = init.now;
     this.trace = request.trace;
+    this.permit = request.permit;
     this.#owner = init.owner;
     this.#resolve = resolve;
     this.#reject = reject;

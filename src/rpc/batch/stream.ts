@@ -2,6 +2,7 @@
 
 import type { Clock } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
+import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
 import { Chunks, type EncodedMessage, flatten } from "../../bytes/chunks.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
 import type { ProtoWriter } from "../../bytes/writer.ts";
@@ -339,55 +340,59 @@ function deliver(entry: BatchEntry, reader: ProtoReader): void {
  * such as proposals in a Raft group without a quorum.
  */
 class AbandonedCommands {
-  // By ID, the time until which a command counts as in flight.
-  readonly #inFlightUntil = new Map<number, number>();
-  // IDs that no longer count as in flight, oldest first.
-  readonly #expiredIds = new Set<number>();
-  #nextExpiryAt = Infinity;
+  // The commands that count as in flight, by ID and by the time until which they do.
+  readonly #inFlight = new Map<number, AbandonedCommand>();
+  #expiries = new DeadlineHeap<AbandonedCommand>();
+  // IDs that no longer count as in flight: the most recent ones, and the generation before them.
+  #expiredIds = new Set<number>();
+  #olderIds = new Set<number>();
 
   /** Number of commands that count as in flight. */
   get count(): number {
-    return this.#inFlightUntil.size;
+    return this.#inFlight.size;
   }
 
   get total(): number {
-    return this.#inFlightUntil.size + this.#expiredIds.size;
+    return this.#inFlight.size + this.#expiredIds.size + this.#olderIds.size;
   }
 
   add(id: number, deadlineAt: number, now: number): void {
+    const command = { id, heapIndex: -1 };
+    this.#inFlight.set(id, command);
     const expiresAt = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;
-    this.#inFlightUntil.set(id, expiresAt);
-    this.#nextExpiryAt = Math.min(this.#nextExpiryAt, expiresAt);
+    this.#expiries.add(command, expiresAt);
   }
 
   /** Removes a command when its response arrives. Returns false if the ID is unknown. */
   remove(id: number): boolean {
-    return this.#inFlightUntil.delete(id) || this.#expiredIds.delete(id);
+    const command = this.#inFlight.get(id);
+    if (command === undefined) return this.#expiredIds.delete(id) || this.#olderIds.delete(id);
+    this.#expiries.remove(command);
+    return this.#inFlight.delete(id);
   }
 
   /** Stops counting expired commands as in flight, and returns the next expiry time. */
   expire(now: number): number {
-    if (now < this.#nextExpiryAt) return this.#nextExpiryAt;
-    this.#nextExpiryAt = Infinity;
-    for (const [id, expiresAt] of this.#inFlightUntil) {
-      if (expiresAt > now) {
-        this.#nextExpiryAt = Math.min(this.#nextExpiryAt, expiresAt);
-        continue;
-      }
-      this.#inFlightUntil.delete(id);
-      this.#expiredIds.add(id);
+    const expiries = this.#expiries;
+    for (let next = expiries.takeExpired(now); next !== undefined; next = expiries.takeExpired(now)) {
+      this.#inFlight.delete(next.id);
+      if (this.#expiredIds.add(next.id).size < MAX_EXPIRED_IDS) continue;
+      this.#olderIds = this.#expiredIds;
+      this.#expiredIds = new Set();
     }
-    for (const id of this.#expiredIds) {
-      if (this.#expiredIds.size <= MAX_EXPIRED_IDS) break;
-      this.#expiredIds.delete(id);
-    }
-    return this.#nextExpiryAt;
+    return expiries.earliestAt;
   }
 
   clear(): void {
-    this.#inFlightUntil.clear();
+    this.#inFlight.clear();
+    this.#expiries = new DeadlineHeap();
     this.#expiredIds.clear();
+    this.#olderIds.clear();
   }
+}
+
+interface AbandonedCommand extends HeapEntry {
+  readonly id: number;
 }
 
 // Allocating the buffer for a large response costs more than filling it, so all batch streams in the process
@@ -419,7 +424,7 @@ export function releaseBuffer({ buffer }: Uint8Array): void {
 const GRACE_MS = 100;
 /** The assumed maximum execution time of an abandoned command whose deadline is later than this. */
 const MAX_EXECUTION_MS = 60_000;
-/** Maximum number of expired IDs to track. Responses to older commands are reported as unknown. */
+/** Expired IDs per generation. Responses to commands of earlier generations are reported as unknown. */
 const MAX_EXPIRED_IDS = 16_384;
 
 /** Approximate number of microtasks from resolving a scan response until its caller resumes. */

@@ -5,6 +5,7 @@ import { ProtoWriter } from "../../bytes/writer.ts";
 import type { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
+import { DeadlineHeap } from "../../async/time/deadline_heap.ts";
 import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import { BatchEntry, type EntryOwner, EntryQueue, type EntryRequest } from "./entry.ts";
 import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlightEntries } from "./stream.ts";
@@ -77,6 +78,8 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
   readonly #drainingStreams = new Set<BatchStream>();
   readonly #queue = new EntryQueue();
   readonly #deadlineTimer: DeadlineTimer;
+  /** Empty, or all pending entries by deadline. It is filled when the timer fires, which most never see. */
+  readonly #expiries = new DeadlineHeap<BatchEntry>();
   readonly #wait: BatchWaitPolicy | undefined;
   readonly #writer = new ProtoWriter(64 * 1024);
   // Unique across streams, so that a response on the wrong stream is detected.
@@ -155,6 +158,7 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
       return;
     }
     this.#queue.push(entry);
+    if (this.#expiries.size > 0) this.#expiries.add(entry, request.deadline.at);
     this.#deadlineTimer.arm(request.deadline.at);
     if (!this.#isFlushing) this.#wait?.recordArrival(now);
     this.#scheduleFlush();
@@ -184,6 +188,7 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     this.#pendingCount--;
+    this.#expiries.remove(entry);
     if (this.#pendingCount === 0) {
       this.#deadlineTimer.unref();
       this.#wait?.cancel();
@@ -350,12 +355,15 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
   }
 
   #expire(now: number): number {
-    let next = Infinity;
-    for (const entry of this.#entries()) {
-      if (entry.deadline.at <= now) entry.expire(now);
-      else if (entry.deadline.at < next) next = entry.deadline.at;
+    const expiries = this.#expiries;
+    if (expiries.size === 0) { for (const entry of this.#entries()) expiries.add(entry, entry.deadline.at); }
+    for (let entry = expiries.takeExpired(now); entry !== undefined; entry = expiries.takeExpired(now)) {
+      entry.expire(now);
     }
     if (this.#queue.length > 0) this.#scheduleFlush();
+    const next = expiries.earliestAt;
+    // A healthy store never drains a busy pool. Stop maintaining the heap if the next sweep is far away.
+    if (next - now > MIN_SWEEP_INTERVAL_MS) { while (expiries.takeExpired(Infinity) !== undefined); }
     return next;
   }
 
@@ -411,6 +419,9 @@ const STREAM_CAPACITY = 1024;
 
 /** Bounds head-of-line blocking. A larger command is sent alone. */
 export const MAX_BATCH_BYTES = 1024 * 1024;
+
+/** Bounds how often the heap of deadlines is rebuilt. */
+const MIN_SWEEP_INTERVAL_MS = 1_000;
 
 /** Overhead per command: tags, lengths and request ID. */
 const ENVELOPE_BYTES = 24;

@@ -154,6 +154,8 @@ export interface CommandTraits<I, O> {
   encodeInChunks?(body: I): Chunks | undefined;
   /** Returns a deduplication key: concurrent requests to a region with the same key share one RPC. */
   collapseKey?(body: I): string | undefined;
+  /** For an RPC that can wait for a lock in the store: whether the response suggests that it did. */
+  hasWaitedForLock?(response: O): boolean;
   /** Returns the sizes that the `rpc` event reports. */
   entrySizes?(body: I): { readonly keyBytes: number; readonly valueBytes: number };
   /** Returns the number of keys found, for the `rpc` event of a point or batch read. */

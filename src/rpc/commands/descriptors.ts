@@ -152,7 +152,11 @@ export const KvPessimisticLock: Descriptor<bodies.PessimisticLockBody, bodies.Pe
       guard: check.validPessimisticLock,
       cost: { writesData: false, endsLocks: false },
       origin: undefined,
-      quirks: { fieldNeeds: check.sharedLockCapability },
+      quirks: {
+        fieldNeeds: check.sharedLockCapability,
+        hasWaitedForLock: ({ errors, results }) =>
+          errors.length > 0 || results.some(({ type }) => type !== 0),
+      },
     },
   );
 

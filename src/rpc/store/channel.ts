@@ -3,6 +3,7 @@
 import { Deadline } from "../../async/time/deadline.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { kindOf, TikvError } from "../../errors.ts";
+import type { Permit } from "../admission/lane.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
   type AmbiguousClose,
@@ -48,6 +49,7 @@ export interface ChannelRequest {
   readonly priority: number;
   readonly forwardedHost: string | undefined;
   readonly trace?: RequestTrace | undefined;
+  readonly permit?: Permit | undefined;
 }
 
 export interface ChannelStats {
@@ -100,6 +102,7 @@ export class StoreChannel implements StreamPoolOwner {
     const isBatched = command.batchTag !== undefined && this.#deps.limits.maxBatchSize > 0 &&
       !command.quirks.isUnary && !this.#unaryOnlyCommands.has(command.name);
     const pool = isBatched && !this.#isBatchUnsupported ? this.#selectPool(request, size) : undefined;
+    if (request.permit !== undefined) request.permit.isInChannel = true;
     if (pool === undefined) return this.#sendUnary(request);
     return new Promise((resolve, reject) => pool.submit(request, resolve, reject));
   }
@@ -178,6 +181,7 @@ export class StoreChannel implements StreamPoolOwner {
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     const { trace } = entry;
+    entry.permit?.settle(isError, outcome, entry.responseBytes);
     if (!isRecorded(this.#deps, trace)) return;
     const { command, context, body, plain, startedAt, responseBytes } = entry;
     const sentBytes = context.length + body.length;
@@ -307,11 +311,11 @@ export class StoreChannel implements StreamPoolOwner {
   /** Sends a unary call and records it like a batched command. */
   async #sendUnary(request: ChannelRequest): Promise<unknown> {
     const { clock } = this.#deps;
-    const { command, trace, context, body } = request;
-    if (!isRecorded(this.#deps, trace)) return await this.#unary(request);
+    const { command, trace, context, body, permit } = request;
+    const needsRecord = isRecorded(this.#deps, trace);
     const startedAt = clock.now();
     const pendingRequest: PendingRequest = { command, trace, startedAt };
-    this.#pendingUnary.add(pendingRequest);
+    if (needsRecord) this.#pendingUnary.add(pendingRequest);
     const received = { bytes: 0 };
     let isError = true;
     let outcome: unknown;
@@ -324,17 +328,20 @@ export class StoreChannel implements StreamPoolOwner {
       throw error;
     } finally {
       this.#pendingUnary.delete(pendingRequest);
-      recordAttempt({
-        ...pendingRequest,
-        address: this.address,
-        plain: request.plain,
-        sentAt: startedAt,
-        sentBytes: context.length + body.length,
-        responseBytes: received.bytes,
-        isError,
-        isBatched: false,
-        outcome,
-      }, this.#deps);
+      permit?.settle(isError, outcome, received.bytes);
+      if (needsRecord) {
+        recordAttempt({
+          ...pendingRequest,
+          address: this.address,
+          plain: request.plain,
+          sentAt: startedAt,
+          sentBytes: context.length + body.length,
+          responseBytes: received.bytes,
+          isError,
+          isBatched: false,
+          outcome,
+        }, this.#deps);
+      }
     }
   }
 

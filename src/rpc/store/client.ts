@@ -10,6 +10,8 @@ import { TikvError } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
+import type { Admission } from "../admission/admission.ts";
+import type { Permit } from "../admission/lane.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
@@ -50,6 +52,8 @@ export interface StoreClientOptions {
   readonly startsUnary?: boolean | undefined;
   readonly environment: Environment;
   readonly settings: StoreClientSettings;
+  /** Is closed with the client, and forgets idle stores with it. */
+  readonly admission?: Admission | undefined;
   readonly idleDetector?: IdleDetector | undefined;
   readonly observer?: Observer | undefined;
   readonly dials?: DialTimes | undefined;
@@ -86,6 +90,8 @@ export interface StoreCallOptions extends RequestTrace {
   readonly priority?: number | undefined;
   /** The target region, for capability checks that cover all of its replicas. */
   readonly region?: Replicas | undefined;
+  /** The request's place in the congestion window. The channel settles it, if the request gets that far. */
+  readonly permit?: Permit | undefined;
 }
 
 /** Sends commands to store addresses. Region routing and retries belong to `region/`. */
@@ -98,6 +104,7 @@ export class StoreClient {
   readonly #probes = new SingleFlight<string, Liveness>();
   readonly #collapsedCalls = new SingleFlight<string, unknown>();
   readonly #ttlChecks: TtlChecks;
+  readonly #admission: Admission | undefined;
   readonly #idleDetector: IdleDetector | undefined;
   #sweepTimer: Timer | undefined;
   #hungCheckTimer: Timer | undefined;
@@ -110,6 +117,7 @@ export class StoreClient {
     this.#settings = settings;
     this.#interceptors = interceptors;
     this.#time = options.time;
+    this.#admission = options.admission;
     this.#idleDetector = options.idleDetector;
     this.#idleDetector?.onIdle(() => this.#suspend());
     this.#deps = {
@@ -187,6 +195,7 @@ export class StoreClient {
     this.#isClosed = true;
     this.#sweepTimer?.cancel();
     this.#hungCheckTimer?.cancel();
+    this.#admission?.close();
     for (const channel of this.#channels.values()) channel.close(closedError);
     this.#channels.clear();
     for (const abort of [...this.#interceptedCalls]) abort(closedError());
@@ -235,6 +244,7 @@ export class StoreClient {
       plain: request.plain,
       deadline: options.deadline,
       priority: options.priority ?? 0,
+      permit: options.permit,
       forwardedHost: options.forwardedHost,
       // Keep the options only if needed: if they were retained for every request, V8 would pretenure them.
       trace: isRecorded(this.#deps, options) || options.onSent !== undefined ? options : undefined,
@@ -387,6 +397,7 @@ export class StoreClient {
     for (const channel of idleChannels) {
       this.#channels.delete(channel.address);
       channel.retire();
+      this.#admission?.forget(channel.address);
     }
     if (idleChannels.length > 0) {
       observer?.({ type: "idle-close", stores: idleChannels.length, durationMs: clock.now() - startedAt });

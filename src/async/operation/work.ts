@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+/** A request that waits for admission to a store. */
+export interface WaitingRequest {
+  /** Called when another request of the same work is sent. */
+  onWorkStarted(): void;
+}
+
+/**
+ * The requests that are only useful together: those of a call, a scan or a transaction. Once one has been sent,
+ * admission control prefers the others to new work.
+ */
+export class Work {
+  readonly isTransaction: boolean;
+  /** The deadline of the enclosing `client.transaction()`, which its calls do not inherit. */
+  readonly deadlineAt: number;
+  /** The timeout that `deadlineAt` was derived from. */
+  readonly timeoutMs: number;
+  isStarted = false;
+  /** Whether it has requested pessimistic locks, so that others may be waiting for its commit. */
+  hasLocks = false;
+  /** While it holds a reservation, its requests are sent without waiting. */
+  reservations = 0;
+  #waiting: WaitingRequest[] | undefined;
+
+  /** @param transaction the deadline of a transaction; `Infinity` if the caller commits it */
+  constructor(transaction?: { readonly at: number; readonly startedAt: number }) {
+    this.isTransaction = transaction !== undefined;
+    this.deadlineAt = transaction?.at ?? Infinity;
+    this.timeoutMs = this.deadlineAt - (transaction?.startedAt ?? 0);
+  }
+
+  /** Registers a request that waits before the work has started. */
+  addWaiting(request: WaitingRequest): void {
+    (this.#waiting ??= []).push(request);
+  }
+
+  start(): void {
+    this.isStarted = true;
+    const waiting = this.#waiting;
+    if (waiting === undefined) return;
+    this.#waiting = undefined;
+    for (const request of waiting) request.onWorkStarted();
+  }
+}

@@ -1,0 +1,435 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { InFlightCalls } from "../../async/operation/in_flight_calls.ts";
+import type { WaitingRequest, Work } from "../../async/operation/work.ts";
+import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
+import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
+import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
+import type { LagMeter } from "../../async/time/lag_meter.ts";
+import { type ErrorKind, TikvError } from "../../errors.ts";
+import type { EventOf, Observer } from "../../observe/events.ts";
+import type { Descriptor } from "../commands/descriptor.ts";
+import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
+import { AdmissionQueue, type Queued, WaiterList } from "./queue.ts";
+import { CongestionWindow, type Sample, toleratedDelayMs } from "./window.ts";
+
+export type LaneName = EventOf<"admission">["lane"];
+
+export interface LaneDeps {
+  readonly clock: Clock;
+  readonly lag: LagMeter;
+  readonly observer: Observer | undefined;
+  readonly calls: Pick<InFlightCalls, "isCrowded"> | undefined;
+  readonly onRejected: ((error: TikvError) => void) | undefined;
+}
+
+export interface PermitRequest {
+  readonly command: Descriptor<unknown, unknown>;
+  readonly work: Work;
+  readonly deadline: Deadline;
+  /** The time that the call can spend on requests. */
+  readonly timeoutMs: number;
+  /** The size of the request. */
+  readonly bytes: number;
+  /** Whether it has the high priority of TiKV's request context. */
+  readonly isUrgent: boolean;
+}
+
+/** One request's place in a lane: first in the queue, if the window is full, and then in the window. */
+export class Permit implements Sample, Queued, HeapEntry, AbortListener, WaitingRequest {
+  readonly command: Descriptor<unknown, unknown>;
+  readonly work: Work;
+  readonly deadline: Deadline;
+  readonly timeoutMs: number;
+  readonly isWrite: boolean;
+  readonly isFinishing: boolean;
+  readonly isUrgent: boolean;
+  bytes: number;
+  expiresAt: number;
+  /** A `parked` request presumably waits for a lock or an interceptor, and no longer counts as in flight. */
+  state: "new" | "queued" | "sent" | "parked" | "done" = "new";
+  /** Whether the channel has the request, and will call `settle()`. */
+  isInChannel = false;
+  sentAt = 0;
+  lagAtSendMs = 0;
+  inFlight = 0;
+  latencyMs = 0;
+  outcome: Sample["outcome"] = "served";
+  heapIndex = -1;
+  queuedAt = 0;
+  list: WaiterList<this> | undefined;
+  previous: this | undefined;
+  next: this | undefined;
+  onTurn: ((error?: RpcError) => void) | undefined;
+  readonly #lane: Lane;
+
+  constructor(lane: Lane, { command, work, deadline, timeoutMs, bytes, isUrgent }: PermitRequest) {
+    this.#lane = lane;
+    this.command = command;
+    this.work = work;
+    this.deadline = deadline;
+    this.timeoutMs = timeoutMs;
+    this.bytes = bytes;
+    this.isUrgent = isUrgent;
+    this.isWrite = command.isWrite;
+    this.isFinishing = isUrgent || command.cost.endsLocks || (command.cost.writesData && work.hasLocks);
+    this.expiresAt = Math.min(deadline.at, work.deadlineAt);
+  }
+
+  /** Part of `AbortListener`. */
+  get isDone(): boolean {
+    return this.state !== "queued";
+  }
+
+  onAbort(): void {
+    this.#lane.cancel(this);
+  }
+
+  onWorkStarted(): void {
+    this.#lane.promote(this);
+  }
+
+  /** Takes a place in the window and returns true, if the request need not wait. */
+  tryAcquire(now: number): boolean {
+    return this.#lane.tryAcquire(this, now);
+  }
+
+  /**
+   * Calls `onTurn` once: with an error, or without one when the request has a place in the window.
+   * @param maxWaitMs after this time the error is a `timeout`, on which the caller tries another replica
+   */
+  wait(onTurn: (error?: RpcError) => void, maxWaitMs = Infinity): void {
+    this.onTurn = onTurn;
+    this.#lane.enqueue(this, maxWaitMs);
+  }
+
+  /** Lets the place expire, because something other than the store's load may hold it for long. */
+  allowParking(): void {
+    this.#lane.allowParking(this);
+  }
+
+  /** Frees the place, and adapts the window to the response or error. Idempotent. */
+  settle(isError: boolean, outcome: unknown, responseBytes = 0): void {
+    if (this.state === "done") return;
+    this.bytes += responseBytes;
+    this.#lane.settle(this, isError, outcome);
+  }
+
+  /** Frees the place of a request that was not sent. Idempotent. */
+  release(): void {
+    this.settle(true, undefined);
+  }
+
+  /** Frees the place of a request whose call has ended since its turn came, and returns its error. */
+  releaseUnsent(): RpcError {
+    this.release();
+    return this.#lane.error(this, "timeout", "the call ended before it was sent");
+  }
+}
+
+/** A congestion window, and the queue of the requests that wait for it. */
+export class Lane {
+  readonly #address: string;
+  readonly #name: LaneName;
+  readonly #deps: LaneDeps;
+  readonly #window = new CongestionWindow();
+  readonly #queue = new AdmissionQueue<Permit>();
+  /** Queued requests by expiry, and requests in flight by the time at which they are parked. */
+  readonly #expiries = new DeadlineHeap<Permit>();
+  readonly #parkings = new DeadlineHeap<Permit>();
+  readonly #timer: DeadlineTimer;
+  /** The requests in flight that cannot be parked, oldest first. */
+  readonly #sent = new WaiterList<Permit>();
+  #sentAt = -Infinity;
+  #inFlight = 0;
+  #writesInFlight = 0;
+  /** Writes allowed in flight beyond `UNPROVEN_WRITES_PER_MS`, earned by responses. */
+  #provenWrites = 0;
+  /** The moving average and mean deviation of the time until a response is processed, as in TCP (RFC 6298). */
+  #latencyMs = 0;
+  #deviationMs = 0;
+  #respondedAt = -Infinity;
+  #isDispatching = false;
+  /** The longest wait of a sent request, and the rejections, since the last `admission` event. */
+  #queueMs = 0;
+  #rejected = 0;
+  #reportedAt = -Infinity;
+  #needsReport = false;
+
+  constructor(address: string, name: LaneName, deps: LaneDeps) {
+    this.#address = address;
+    this.#name = name;
+    this.#deps = deps;
+    this.#timer = new DeadlineTimer(deps.clock, (now) => {
+      this.#dispatch(now);
+      return Infinity;
+    });
+  }
+
+  get isIdle(): boolean {
+    return this.#inFlight + this.#queue.length === 0;
+  }
+
+  tryAcquire(permit: Permit, now: number): boolean {
+    if (permit.work.reservations === 0 && !permit.isUrgent) {
+      if (this.#queue.length > 0) return false;
+      if (this.#window.size !== Infinity) {
+        this.#window.relax(now);
+        if (this.#window.size === Infinity) this.#report(now);
+        else if (this.#isTooLate(permit, now)) return false;
+      }
+      if (!this.#hasRoom(permit, now)) return false;
+    }
+    this.#acquire(permit, now);
+    return true;
+  }
+
+  enqueue(permit: Permit, maxWaitMs: number): void {
+    const now = this.#deps.clock.now();
+    const { work, deadline: { token } } = permit;
+    permit.state = "queued";
+    this.#queue.add(permit, now);
+    // Expire just before the caller's own timeout, which could not name the cause.
+    this.#expiries.add(permit, Math.min(permit.expiresAt - EXPIRY_LEAD_MS, now + maxWaitMs));
+    if (token !== undefined) listenToAbort(token, permit);
+    if (!work.isStarted) work.addWaiting(permit);
+    // The remaining room for pending calls belongs to the stores that keep up.
+    const isCrowded = this.#deps.calls?.isCrowded === true && !work.isStarted && !permit.isFinishing &&
+      (this.#queue.isOverloaded || this.#queue.length > MAX_CROWDED_LENGTH);
+    if (isCrowded) this.#reject(permit, now);
+    this.#dispatch(now);
+  }
+
+  promote(permit: Permit): void {
+    this.#queue.promote(permit, this.#deps.clock.now());
+  }
+
+  cancel(permit: Permit): void {
+    const now = this.#deps.clock.now();
+    this.#fail(permit, now, this.error(permit, "closed", "the call was aborted before it was sent"));
+    this.#dispatch(now);
+  }
+
+  allowParking(permit: Permit): void {
+    if (permit.state !== "sent") return;
+    permit.list?.remove(permit);
+    this.#parkings.add(permit, permit.sentAt + Math.max(MIN_PARKING_MS, 2 * this.#latencyMs));
+    if (this.#queue.length > 0) this.#timer.arm(this.#parkings.earliestAt);
+  }
+
+  settle(permit: Permit, isError: boolean, outcome: unknown): void {
+    const { clock, lag } = this.#deps;
+    const now = clock.now();
+    const mayGrow = this.#queue.length > 0 && (permit.isWrite || this.#writesInFlight * 4 < this.#inFlight);
+    if (permit.state === "sent") this.#vacate(permit);
+    permit.state = "done";
+    const elapsedMs = now - permit.sentAt;
+    const { hasWaitedForLock } = permit.command.quirks;
+    const mayHaveWaited = hasWaitedForLock !== undefined && (isError || hasWaitedForLock(outcome));
+    const kind = isError && TikvError.is(outcome) ? outcome.kind : undefined;
+    if (!isError) this.#respondedAt = now;
+    const isAbandoned = kind === "timeout" ||
+      (outcome !== undefined && permit.deadline.isAbortReason(outcome));
+    if (!mayHaveWaited && (!isError || isAbandoned)) {
+      const lagMs = lag.totalMs(now) - permit.lagAtSendMs;
+      // Whatever the cause, a response that takes most of the timeout is late.
+      permit.latencyMs = elapsedMs > permit.timeoutMs / 2 ? elapsedMs : Math.max(0, elapsedMs - lagMs);
+      permit.outcome = isError ? "abandoned" : isServerBusy(outcome) ? "busy" : "served";
+      const { size } = this.#window;
+      this.#window.record(permit, now, mayGrow);
+      if (this.#window.size < size) {
+        this.#provenWrites = 0;
+        this.#needsReport = true;
+      } else if (mayGrow && !isError) this.#provenWrites += 2;
+      if (permit.outcome === "served") {
+        this.#deviationMs += (Math.abs(elapsedMs - this.#latencyMs) - this.#deviationMs) / 4;
+        this.#latencyMs += (elapsedMs - this.#latencyMs) / 8;
+      }
+    }
+    if (this.#queue.length === 0 && !this.#needsReport) return;
+    const isSilent = this.#respondedAt < permit.sentAt &&
+      (kind === "connection" || (kind === "timeout" && elapsedMs >= SILENCE_MS));
+    // The regions may have other leaders by now, which the callers find by retrying.
+    if (isSilent) this.failAll(kind, "the store does not respond");
+    this.#dispatch(now);
+  }
+
+  /** Fails the waiting requests. */
+  failAll(kind: ErrorKind, reason: string): void {
+    const now = this.#deps.clock.now();
+    for (let permit = this.#queue.peek(now); permit !== undefined; permit = this.#queue.peek(now)) {
+      this.#fail(permit, now, this.error(permit, kind, reason));
+    }
+    this.#timer.stop();
+  }
+
+  #hasRoom(permit: Permit, now: number): boolean {
+    const { isWrite, timeoutMs, expiresAt, deadline } = permit;
+    // Requests that wait for a lock must not block its release.
+    const inFlight = permit.isFinishing ? this.#sent.length : this.#inFlight;
+    if (inFlight + 1 > this.#window.size) return false;
+    const oldest = this.#sent.first;
+    if (this.#inFlight >= MIN_BRAKING_REQUESTS && oldest !== undefined) {
+      const elapsedMs = now - oldest.sentAt - (this.#deps.lag.totalMs(now) - oldest.lagAtSendMs);
+      // An occasional request finds out whether the whole store is slow, or only some region.
+      const probeAt = this.#sentAt + toleratedDelayMs(oldest);
+      if (now < probeAt && this.#window.isStuckInQueue(oldest, elapsedMs)) {
+        this.#timer.arm(probeAt);
+        return false;
+      }
+    }
+    if (!isWrite || this.#writesInFlight < MIN_UNPROVEN_WRITES) return true;
+    const budgetMs = Math.min(timeoutMs * 2, expiresAt - deadline.startedAt);
+    return this.#writesInFlight < budgetMs * UNPROVEN_WRITES_PER_MS + this.#provenWrites;
+  }
+
+  /** Whether a response is unlikely to arrive in time. A write needs a margin: it would be undetermined. */
+  #isTooLate({ isWrite, work, expiresAt, timeoutMs }: Permit, now: number): boolean {
+    const latencyMs = this.#latencyMs;
+    const readMs = latencyMs + this.#deviationMs;
+    const writeMs = latencyMs + Math.max(latencyMs / 2, 4 * this.#deviationMs);
+    const neededMs = work.isTransaction && !work.isStarted
+      ? writeMs + 2 * latencyMs
+      : isWrite
+      ? writeMs
+      : readMs;
+    // A call with half of its time left is always sent, so that an outdated estimate gets corrected.
+    return expiresAt - now < Math.min(neededMs, timeoutMs / 2);
+  }
+
+  #acquire(permit: Permit, now: number): void {
+    const { lag } = this.#deps;
+    permit.state = "sent";
+    permit.sentAt = this.#sentAt = now;
+    this.#sent.push(permit);
+    permit.inFlight = ++this.#inFlight;
+    if (permit.isWrite) this.#writesInFlight++;
+    if (this.#inFlight > 1) lag.watch(now);
+    permit.lagAtSendMs = lag.totalMs(now);
+    if (permit.command.quirks.hasWaitedForLock !== undefined) {
+      permit.work.hasLocks = true;
+      this.allowParking(permit);
+    }
+    permit.work.start();
+  }
+
+  #vacate(permit: Permit): void {
+    this.#inFlight--;
+    if (permit.isWrite) this.#writesInFlight--;
+    permit.list?.remove(permit);
+    this.#parkings.remove(permit);
+  }
+
+  /** Rejects the requests that have run out of time, and sends those that fit in the window. */
+  #dispatch(now: number): void {
+    if (this.#isDispatching) return;
+    this.#isDispatching = true;
+    const queue = this.#queue;
+    let permit: Permit | undefined;
+    // While other responses are late, so are these.
+    const parksAt = queue.length > 0 ? this.#window.lateAt + CALM_MS : Infinity;
+    while (now >= parksAt && (permit = this.#parkings.takeExpired(now)) !== undefined) {
+      this.#vacate(permit);
+      permit.state = "parked";
+      this.#window.grow(0);
+    }
+    while ((permit = this.#expiries.takeExpired(now)) !== undefined) {
+      if (now >= permit.expiresAt - EXPIRY_LEAD_MS) this.#reject(permit, now);
+      else this.#fail(permit, now, this.error(permit, "timeout", "it could not be sent in time"));
+    }
+    queue.update(now, this.#latencyMs);
+    while ((permit = queue.hopeless(now)) !== undefined) this.#reject(permit, now);
+    while ((permit = queue.peek(now)) !== undefined) {
+      if (this.#isTooLate(permit, now)) this.#reject(permit, now);
+      else if (this.#hasRoom(permit, now)) this.#send(permit, now);
+      else break;
+    }
+    this.#isDispatching = false;
+    if (queue.length === 0) this.#timer.stop();
+    else this.#timer.arm(Math.min(this.#expiries.earliestAt, Math.max(parksAt, this.#parkings.earliestAt)));
+    const isDrained = this.isIdle && this.#needsReport;
+    if (isDrained || now - this.#reportedAt >= REPORT_INTERVAL_MS) this.#report(now);
+  }
+
+  #send(permit: Permit, now: number): void {
+    this.#queue.take(permit);
+    this.#expiries.remove(permit);
+    this.#queueMs = Math.max(this.#queueMs, now - permit.queuedAt);
+    this.#acquire(permit, now);
+    this.#notify(permit, undefined);
+  }
+
+  #reject(permit: Permit, now: number): void {
+    this.#rejected++;
+    const reason = `the store is overloaded, with ${this.#inFlight} requests in flight and ` +
+      `${this.#queue.length - 1} waiting; the request was not sent`;
+    const error = this.error(permit, "overloaded", reason);
+    this.#deps.onRejected?.(error);
+    this.#fail(permit, now, error);
+  }
+
+  #fail(permit: Permit, now: number, error: RpcError): void {
+    this.#queue.drop(permit, now);
+    this.#expiries.remove(permit);
+    permit.state = "done";
+    this.#notify(permit, error);
+  }
+
+  #notify(permit: Permit, error: RpcError | undefined): void {
+    const { onTurn, deadline: { token } } = permit;
+    permit.onTurn = undefined;
+    this.#needsReport = true;
+    if (token !== undefined) onListenerDone(token);
+    onTurn?.(error);
+  }
+
+  /** Creates the error of a request that was not sent. */
+  error({ command: { name: method } }: Permit, kind: ErrorKind, reason: string): RpcError {
+    const address = this.#address;
+    return unsentError(kind, `RPC error (${method} to ${address}): ${reason}`, {
+      code: kind === "overloaded" ? GRPC.RESOURCE_EXHAUSTED : GRPC.UNAVAILABLE,
+      context: { method, address },
+    });
+  }
+
+  #report(now: number): void {
+    const { size } = this.#window;
+    this.#deps.observer?.({
+      type: "admission",
+      address: this.#address,
+      lane: this.#name,
+      window: size === Infinity ? undefined : Math.floor(size),
+      waiting: this.#queue.length,
+      queueMs: this.#queueMs,
+      rejected: this.#rejected,
+    });
+    // A report of waiting requests is followed by one without them.
+    this.#needsReport = this.#queue.length > 0 || this.#queueMs > 0;
+    this.#reportedAt = now;
+    this.#queueMs = this.#rejected = 0;
+  }
+}
+
+function isServerBusy(response: unknown): boolean {
+  const { regionError } = response as { readonly regionError?: { readonly serverIsBusy?: unknown } };
+  return regionError?.serverIsBusy !== undefined;
+}
+
+/**
+ * Until responses show more, a store is assumed to serve 500 writes per second. A larger burst would be sent
+ * before the window can react, and its last writes would be undetermined.
+ */
+const UNPROVEN_WRITES_PER_MS = 0.5;
+const MIN_UNPROVEN_WRITES = 128;
+/** How many requests may wait for a store that is not overloaded, when the client is near `maxPendingCalls`. */
+const MAX_CROWDED_LENGTH = 4_096;
+const MIN_PARKING_MS = 100;
+const CALM_MS = 500;
+/** Fewer requests in flight cannot overload a store. */
+const MIN_BRAKING_REQUESTS = 8;
+const EXPIRY_LEAD_MS = 5;
+/** A shorter timeout does not show that the store has stopped responding. */
+const SILENCE_MS = 1_000;
+const REPORT_INTERVAL_MS = 100;

@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+// The order in which waiting requests are sent.
+//
+// 1. `finishing`: requests that commit, or that release or renew locks. They get at most three of four turns, so
+//    that a wave of cleanup cannot stop all other calls.
+// 2. `started` and `new`, first come first served, with a head start for work that has already sent a request.
+// 3. `backlog`, only when nothing else waits.
+//
+// A burst or a fixed number of callers never reaches the backlog, however long the queue. A store is
+// *overloaded* when its queue keeps growing and is already too long for the callers' timeouts. Serving in order
+// would then give every request the longest possible wait, also long after the load has fallen. So requests that
+// are not sent promptly move to the backlog, where they succeed if the load falls in time.
+
+import type { Work } from "../../async/operation/work.ts";
+
+/** A member of at most one list. */
+export interface Queued {
+  readonly work: Work;
+  readonly bytes: number;
+  readonly isFinishing: boolean;
+  /** The latest time at which it can be sent. */
+  readonly expiresAt: number;
+  queuedAt: number;
+  list: WaiterList<this> | undefined;
+  previous: this | undefined;
+  next: this | undefined;
+}
+
+/** A doubly linked list, so that any member is removed in constant time. */
+export class WaiterList<W extends Queued> {
+  first: W | undefined;
+  last: W | undefined;
+  length = 0;
+  bytes = 0;
+
+  push(waiter: W): void {
+    waiter.list = this;
+    waiter.previous = this.last;
+    if (this.last === undefined) this.first = waiter;
+    else this.last.next = waiter;
+    this.last = waiter;
+    this.length++;
+    this.bytes += waiter.bytes;
+  }
+
+  remove(waiter: W): void {
+    const { previous, next } = waiter;
+    if (previous === undefined) this.first = next;
+    else previous.next = next;
+    if (next === undefined) this.last = previous;
+    else next.previous = previous;
+    waiter.list = waiter.previous = waiter.next = undefined;
+    this.length--;
+    this.bytes -= waiter.bytes;
+  }
+}
+
+export class AdmissionQueue<W extends Queued> {
+  length = 0;
+  isOverloaded = false;
+  readonly #finishing = new WaiterList<W>();
+  readonly #started = new WaiterList<W>();
+  readonly #new = new WaiterList<W>();
+  readonly #backlog = new WaiterList<W>();
+  #finishingStreak = 0;
+  #intervalStart = 0;
+  /** Requests added and requests sent in this interval, and those of them that started new work. */
+  #added = 0;
+  #sent = 0;
+  #starts = 0;
+  #hasDropped = false;
+  /** Work started per millisecond, or requests sent if none was; the recent maximum. */
+  #rate = 0;
+  /** Consecutive intervals in which more requests were added than sent. */
+  #growthStreak = 0;
+  #quietStreak = 0;
+
+  add(waiter: W, now: number): void {
+    if (this.length++ === 0 && now - this.#intervalStart > 2 * INTERVAL_MS) {
+      this.#startInterval(now);
+      this.#growthStreak = 0;
+      this.isOverloaded = false;
+    }
+    this.#added++;
+    waiter.queuedAt = now;
+    (waiter.isFinishing ? this.#finishing : waiter.work.isStarted ? this.#started : this.#new).push(waiter);
+  }
+
+  /** Moves a waiter ahead of new work, because its own has started. */
+  promote(waiter: W, now: number): void {
+    const { list } = waiter;
+    if (list !== this.#new && list !== this.#backlog) return;
+    list.remove(waiter);
+    waiter.queuedAt = now;
+    this.#started.push(waiter);
+  }
+
+  /** Returns the waiter whose turn it is. */
+  peek(now: number): W | undefined {
+    const finishing = this.#finishing.first;
+    if (finishing !== undefined && this.#finishingStreak < MAX_FINISHING_STREAK) return finishing;
+    const started = this.#started.first;
+    const fresh = this.#new.first;
+    if (started === undefined || fresh === undefined) {
+      return started ?? fresh ?? finishing ?? this.#backlog.first;
+    }
+    return now - fresh.queuedAt > STARTED_ADVANTAGE * (now - started.queuedAt) + PROMPT_MS ? fresh : started;
+  }
+
+  /** Removes a waiter that is being sent. */
+  take(waiter: W): void {
+    this.#finishingStreak = waiter.isFinishing ? this.#finishingStreak + 1 : 0;
+    this.#sent++;
+    if (!waiter.work.isStarted && !waiter.isFinishing) this.#starts++;
+    this.#remove(waiter);
+  }
+
+  /** Removes a waiter that will not be sent. */
+  drop(waiter: W, now: number): void {
+    if (now - waiter.queuedAt >= PROMPT_MS) this.#hasDropped = true;
+    this.#remove(waiter);
+  }
+
+  /** Detects overload and fills the backlog. Returns whether an interval has ended. */
+  update(now: number, latencyMs: number): boolean {
+    const hasEnded = now - this.#intervalStart >= INTERVAL_MS;
+    if (hasEnded) this.#endInterval(now);
+    if (this.#hasDropped && this.#growthStreak > 0) this.isOverloaded = true;
+    if (this.isOverloaded && this.#growthStreak > 0) {
+      this.#demote(this.#new, now - PROMPT_MS);
+      this.#demote(this.#started, now - Math.max(STARTED_PROMPT_MS, 2 * latencyMs));
+    }
+    return hasEnded;
+  }
+
+  /**
+   * Under sustained overload, returns the last waiter of the backlog if it would expire even if the load ended
+   * now, or if the backlog is too large.
+   */
+  hopeless(now: number): W | undefined {
+    const { last, length, bytes } = this.#backlog;
+    if (last === undefined || this.#growthStreak < SUSTAINED_INTERVALS) return undefined;
+    const isTooLate = this.#rate > 0 && now + length / this.#rate > last.expiresAt;
+    return isTooLate || bytes > MAX_BACKLOG_BYTES ? last : undefined;
+  }
+
+  #remove(waiter: W): void {
+    waiter.list?.remove(waiter);
+    this.length--;
+  }
+
+  #demote(list: WaiterList<W>, queuedBefore: number): void {
+    for (
+      let waiter = list.first;
+      waiter !== undefined && waiter.queuedAt < queuedBefore;
+      waiter = list.first
+    ) {
+      list.remove(waiter);
+      this.#backlog.push(waiter);
+    }
+  }
+
+  #endInterval(now: number): void {
+    const elapsedMs = now - this.#intervalStart;
+    // A store that has stopped may resume at its former rate.
+    if (this.#sent > 0) {
+      this.#rate = Math.max(this.#rate * RATE_DECAY, (this.#starts || this.#sent) / elapsedMs);
+    }
+    const isGrowing = this.#added > this.#sent * GROWTH_RATIO;
+    this.#growthStreak = isGrowing ? this.#growthStreak + 1 : 0;
+    const waitMs = (this.#started.length + this.#new.length) * elapsedMs / this.#sent;
+    this.#quietStreak = isGrowing ? 0 : this.#quietStreak + 1;
+    if (this.#quietStreak >= QUIET_INTERVALS) this.isOverloaded = false;
+    else if (this.#growthStreak > 1 && waitMs > MAX_ORDERED_WAIT_MS) this.isOverloaded = true;
+    this.#startInterval(now);
+  }
+
+  #startInterval(now: number): void {
+    this.#intervalStart = now;
+    this.#added = this.#sent = this.#starts = 0;
+    this.#hasDropped = false;
+  }
+}
+
+const MAX_FINISHING_STREAK = 3;
+/** The head start of started work, and how long new work waits in order while the store is overloaded. */
+const PROMPT_MS = 100;
+/** New work waits this many times as long as started work, but no longer: a long scan must not starve it. */
+const STARTED_ADVANTAGE = 3;
+const STARTED_PROMPT_MS = 500;
+/** The default `attemptTimeoutMs`: a store's own queue could not be longer without timeouts. */
+const MAX_ORDERED_WAIT_MS = 5_000;
+
+const INTERVAL_MS = 500;
+/** Above the fluctuation of a fixed number of callers. */
+const GROWTH_RATIO = 1.05;
+/** Longer than it takes to start a large burst of calls. */
+const SUSTAINED_INTERVALS = 6;
+/** Intervals without growth that end an overload. */
+const QUIET_INTERVALS = 4;
+const RATE_DECAY = 0.9;
+const MAX_BACKLOG_BYTES = 64 * 1024 * 1024;
