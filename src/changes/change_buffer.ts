@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { BufferBudget, memoryUsage } from "./buffer_budget.ts";
 import type { FeedPosition } from "./cursor.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpilledChanges, type SpillFile } from "./spilled_changes.ts";
@@ -32,12 +33,15 @@ interface ResolvedBatch {
 /** Sorts one reader's changes by commitTs, and emits them once the resolved timestamp reaches them. */
 export class ChangeBuffer {
   readonly #options: BufferOptions;
-  readonly #pending = new PendingChanges();
+  readonly #budget: BufferBudget;
+  readonly #pending: PendingChanges;
   readonly #spilled: SpilledChanges | undefined;
   readonly #ready: ResolvedBatch[] = [];
   #readyBytes = 0;
 
-  constructor(options: BufferOptions) {
+  constructor(options: BufferOptions, budget: BufferBudget) {
+    this.#budget = budget;
+    this.#pending = new PendingChanges(budget);
     this.#options = options;
     this.#spilled = options.createSpillFile && new SpilledChanges(options.createSpillFile);
   }
@@ -47,11 +51,14 @@ export class ChangeBuffer {
     return this.#ready.length > 0;
   }
 
+  /** Approximate memory use. */
+  get bytes(): number {
+    return this.#pending.bytes + this.#readyBytes;
+  }
+
   /** The fraction of `maxBytes` in use; always 0 if spilling is enabled. */
   get usageRatio(): number {
-    return this.#spilled === undefined
-      ? (this.#pending.bytes + this.#readyBytes) / this.#options.maxBytes
-      : 0;
+    return this.#spilled === undefined ? this.bytes / this.#options.maxBytes : 0;
   }
 
   /** Whether the reader is the bottleneck, so that fetching more would only fill the disk. */
@@ -62,15 +69,21 @@ export class ChangeBuffer {
 
   add(change: RowChange): void {
     this.#pending.add(change);
-    if (this.#pending.bytes > this.#options.maxBytes / 2) this.#spilled?.write(this.#pending.takeAll());
+    if (this.#pending.bytes > this.#options.maxBytes / 2) this.spill();
+  }
+
+  /** Moves the unresolved changes to disk. Returns false if spilling is not enabled. */
+  spill(): boolean {
+    if (this.#pending.bytes > 0) this.#spilled?.write(this.#pending.takeAll());
+    return this.#spilled !== undefined;
   }
 
   /**
-   * Drops the newest unresolved changes until at most half of `maxBytes` is in use. Returns the cutoff
+   * Drops the newest unresolved changes until at most `keptBytes` are in use. Returns the cutoff
    * timestamp, after which changes were dropped.
    */
-  evict(resolvedTs: bigint): bigint {
-    const freeBytes = this.#options.maxBytes / 2 - this.#readyBytes;
+  evict(resolvedTs: bigint, keptBytes: number): bigint {
+    const freeBytes = keptBytes - this.#readyBytes;
     const lastKeptTs = this.#readyBytes > 0 && freeBytes <= 0 ? undefined : this.#pending.shrinkTo(freeBytes);
     this.#pending.dropAfter(lastKeptTs ?? resolvedTs);
     return lastKeptTs ?? resolvedTs;
@@ -101,7 +114,7 @@ export class ChangeBuffer {
   }
 
   close(): void {
-    this.#ready.length = 0;
+    for (const { txns } of this.#ready.splice(0)) for (const txn of txns) this.#release(txn);
     this.#pending.dropAfter(0n);
     this.#spilled?.close();
   }
@@ -113,12 +126,20 @@ export class ChangeBuffer {
       batch.txns = this.#accountAndReverse(transactionsAfter(rows, this.#options.startPosition));
     }
     const txn = batch.txns.pop();
-    this.#readyBytes -= txn?.bytes ?? 0;
+    if (txn !== undefined) this.#release(txn);
     return txn;
   }
 
+  #release({ bytes, rows }: CommittedRows): void {
+    this.#readyBytes -= bytes;
+    for (const row of rows) this.#budget.release(row);
+  }
+
   #accountAndReverse(txns: CommittedRows[]): CommittedRows[] {
-    for (const { bytes } of txns) this.#readyBytes += bytes;
+    for (const { bytes, rows } of txns) {
+      this.#readyBytes += bytes;
+      for (const row of rows) this.#budget.retain(row);
+    }
     return txns.reverse();
   }
 }
@@ -137,7 +158,12 @@ export interface CommittedRows {
 export class PendingChanges {
   /** Keyed by commitTs, in arrival order; may contain duplicates. */
   readonly #rows = new Map<bigint, RowChange[]>();
+  readonly #budget: BufferBudget;
   #bytes = 0;
+
+  constructor(budget: BufferBudget = new BufferBudget()) {
+    this.#budget = budget;
+  }
 
   /** Approximate memory use. */
   get bytes(): number {
@@ -149,6 +175,7 @@ export class PendingChanges {
     if (group === undefined) this.#rows.set(change.commitTs, [change]);
     else group.push(change);
     this.#bytes += memoryUsage(change);
+    this.#budget.retain(change);
   }
 
   /**
@@ -189,7 +216,10 @@ export class PendingChanges {
   #remove(commitTs: bigint): RowChange[] {
     const rows = this.#rows.get(commitTs) ?? [];
     this.#rows.delete(commitTs);
-    for (const row of rows) this.#bytes -= memoryUsage(row);
+    for (const row of rows) {
+      this.#bytes -= memoryUsage(row);
+      this.#budget.release(row);
+    }
     return rows;
   }
 }
@@ -223,10 +253,3 @@ function groupByTxn(rows: RowChange[]): CommittedRows[] {
   }
   return transactions;
 }
-
-function memoryUsage({ key, value, oldValue }: RowChange): number {
-  return ROW_OVERHEAD_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
-}
-
-/** The heap overhead of a row: three arrays, three bigints and the object. */
-const ROW_OVERHEAD_BYTES = 400;

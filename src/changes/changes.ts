@@ -113,17 +113,18 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
     const codec = this.#codec;
     return new LazyIterator(guard, async (startSignal) => {
       const { startReader } = await load();
-      return startReader([this.#range], options, startSignal);
+      return startReader([this.#range], { ...options, releasesWhenIdle: true }, startSignal);
     }, ({ kind, ts, startTs, rows, cursor }) =>
       attachToJson({
         kind,
         ts: ts as Timestamp,
         startTs: startTs as Timestamp | undefined,
+        // Copy the bytes, which other readers share.
         changes: rows.map(({ key, value, oldValue }) =>
           attachToJson({
-            key: codec.decodeKey(key),
-            value: value && codec.decodeValue(value, key),
-            oldValue: oldValue && codec.decodeValue(oldValue, key),
+            key: codec.decodeKey(key.slice()),
+            value: value && codec.decodeValue(value.slice(), key),
+            oldValue: oldValue && codec.decodeValue(oldValue.slice(), key),
           })
         ),
         cursor,

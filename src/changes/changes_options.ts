@@ -34,14 +34,16 @@ export interface ChangesOptions {
   readonly exceptSource?: number | bigint | undefined;
   /**
    * TTL of the GC barrier in milliseconds: how long a crashed reader has to resume from its cursor. A client's
-   * readers share one barrier, with the longest of their TTLs.
+   * readers share one barrier, with the longest of their TTLs. A reader that reads no event for this long, and
+   * for at least 5 minutes, stops blocking GC too.
    *
    * @default {300_000} 5 minutes
    */
   readonly historyTtlMs?: number | undefined;
   /**
    * Approximate memory limit for undelivered changes. The excess is spilled to `spillDirectory` if set, and
-   * is otherwise dropped and refetched later. In Cloudflare Workers the default is 16 MiB.
+   * is otherwise dropped and refetched later. All feeds of a client together buffer at most twice the default,
+   * or twice the largest of their limits. In Cloudflare Workers the default is 16 MiB.
    *
    * @default {67_108_864} 64 MiB
    */

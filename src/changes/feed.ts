@@ -12,6 +12,8 @@
 //   change_buffer.ts   sorts and deduplicates the changes, and groups them into transactions
 //   reader.ts          adds cursors, and holds a GC barrier at the reader's position
 //
+// Watches and live queries use feeds without rows; see `subscription.ts`.
+//
 // A span goes from `idle` through `locating` to `active`. After a region error or timeout and a `backoff`, it
 // resubscribes from its own resolved timestamp. It is `parked` while the buffer is full.
 // The feed as a whole is `running`, `paused` for a slow reader, or `abandoned` in favor of polling.
@@ -58,8 +60,8 @@ export interface FeedOptions extends BufferOptions {
    * TiKV version can crash on a subscription.
    */
   readonly canPoll: boolean;
-  /** Receives each committed row as it arrives: before it is resolved, in any order, and at least once. */
-  readonly onCommit?: ((row: RowChange) => void) | undefined;
+  /** Whether the feed yields only resolved timestamps, and leaves its rows to the `CommitIndex`. */
+  readonly omitsRows: boolean;
   readonly safePoint: (operation: Operation) => Promise<Timestamp>;
 }
 
@@ -98,7 +100,7 @@ export class ChangeFeed {
     this.#deps = deps;
     this.#options = options;
     this.#hub = getOrCreateHub(deps);
-    this.#buffer = new ChangeBuffer(options);
+    this.#buffer = new ChangeBuffer(options, this.#hub.bufferBudget);
     this.#resolvedTs = startPosition.startTs === MAX_TS
       ? startPosition.commitTs
       : startPosition.commitTs - 1n;
@@ -111,8 +113,8 @@ export class ChangeFeed {
     else this.#resume();
   }
 
-  get hasMore(): boolean {
-    return this.#buffer.hasReady;
+  get bufferedBytes(): number {
+    return this.#buffer.bytes;
   }
 
   /** Whether the feed has stopped subscribing permanently, and only signals its reader to poll. */
@@ -137,11 +139,13 @@ export class ChangeFeed {
     }
   }
 
-  /** Makes a waiting `next()` return undefined. */
-  interrupt(): void {
-    if (this.#wake === undefined) return;
-    this.#needsPoll = true;
-    this.#notify();
+  /** Frees memory for other feeds, by spilling the unresolved changes or dropping the newer half. */
+  shrink(): void {
+    try {
+      if (!this.#buffer.spill()) this.#evict(this.#buffer.bytes / 2);
+    } catch (error) {
+      this.close(error);
+    }
   }
 
   /** Ends the feed and discards buffered changes; a pending `next()` rejects with `reason`. Idempotent. */
@@ -227,7 +231,7 @@ export class ChangeFeed {
       requestId: this.#requestId,
       // Double the timeout only after a timeout; other errors do not indicate a slow scan.
       timeoutScale: 2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS),
-      onChanges: (changes) => this.#onChanges(changes, region),
+      onChanges: this.#options.omitsRows ? undefined : (changes) => this.#onChanges(changes, region),
       onInitialized: () => {
         this.#scanningSpans.delete(span);
         this.#needsGcCheck = true;
@@ -255,10 +259,10 @@ export class ChangeFeed {
         if (commitTs <= this.#resolvedTs) {
           throw new OutOfOrderError({ regionId, commitTs, resolvedTs: this.#resolvedTs });
         }
-        this.#options.onCommit?.(change);
         if (this.#cutoffTs === undefined || commitTs <= this.#cutoffTs) this.#buffer.add(change);
       }
       this.#evictIfFull();
+      this.#hub.bufferBudget.enforce();
     } catch (error) {
       this.close(error);
     }
@@ -385,13 +389,17 @@ export class ChangeFeed {
    */
   #evictIfFull(): void {
     if (this.#buffer.usageRatio <= 1) return;
-    const cutoffTs = this.#buffer.evict(this.#resolvedTs);
     const message =
       `Change feed backlog exceeds "maxBufferedBytes" (${this.#options.maxBytes}): the excess is ` +
       "fetched repeatedly, and the feed may never catch up. " +
       // A Worker's file system is in memory, so spilling would not help.
       (IS_WORKERD ? "Raise the limit, or follow a smaller range" : 'Set "spillDirectory" or raise the limit');
     if (!this.#options.canPoll) this.#hub.warn("backlog", message);
+    this.#evict(this.#options.maxBytes / 2);
+  }
+
+  #evict(keptBytes: number): void {
+    const cutoffTs = this.#buffer.evict(this.#resolvedTs, keptBytes);
     if (this.#cutoffTs !== undefined && this.#cutoffTs <= cutoffTs) return;
     this.#cutoffTs = cutoffTs;
     for (const span of this.#frontier.all()) this.#parkAtCutoff(span);

@@ -1,20 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Semaphore } from "../async/sync/semaphore.ts";
+import { type Permit, Semaphore } from "../async/sync/semaphore.ts";
 import { SingleFlight } from "../async/sync/single_flight.ts";
+import type { Deadline } from "../async/time/deadline.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { convertKeyError } from "../txn/locks/key_error.ts";
 import { defaultMemoryLimit } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
+import { BufferBudget } from "./buffer_budget.ts";
+import { CommitIndex } from "./commit_index.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";
 import type { MemoryQuota } from "./row_matcher.ts";
 
 /**
- * The reason for a watch's snapshot read: the initial state (`initial`), a new commit (`commit`), or a stalled
- * feed (`poll`).
+ * Why a watch or live query reads a snapshot: for its first result (`initial`), after a new commit (`commit`), or
+ * after a gap or a failed read (`poll`).
  */
 export type SnapshotReason = "initial" | "commit" | "poll";
 
@@ -24,11 +27,10 @@ export type SnapshotReason = "initial" | "commit" | "poll";
  */
 export class FeedHub {
   readonly timers: AlignedTimers;
-  /**
-   * Limits the concurrent snapshot reads of watches. Each kind has a separate limit, so that polls of a
-   * stalled region do not delay the start of other watches.
-   */
-  readonly readSemaphores: Readonly<Record<SnapshotReason, Semaphore>> = {
+  readonly commits: CommitIndex;
+  readonly bufferBudget = new BufferBudget();
+  /** Each reason has a separate limit, so that polls of a stalled region do not delay other reads. */
+  readonly #readSemaphores: Readonly<Record<SnapshotReason, Semaphore>> = {
     initial: new Semaphore(MAX_READS),
     commit: new Semaphore(MAX_READS),
     poll: new Semaphore(MAX_READS),
@@ -45,6 +47,7 @@ export class FeedHub {
   constructor(deps: FeedDependencies) {
     this.#deps = deps;
     this.timers = new AlignedTimers(deps.session.settings.environment);
+    this.commits = new CommitIndex(deps.keys);
     this.#isApiChecked = deps.keys.mode === "raw";
   }
 
@@ -53,12 +56,24 @@ export class FeedHub {
     const feed = this.#regions.get(id) ?? new RegionFeed(this.#deps, {
       region,
       timers: this.timers,
+      commits: this.commits,
       lockScans: this.#lockScans,
       memoryQuota: this.#memoryQuota,
       onEnd: () => this.#regions.delete(id),
     });
     this.#regions.set(id, feed);
     return feed.subscribe(subscriber);
+  }
+
+  /** Limits the concurrent snapshot reads of watches and live queries, and the rate of their polls. */
+  async acquireReadPermit(reason: SnapshotReason, deadline: Deadline): Promise<Permit> {
+    const permit = await this.#readSemaphores[reason].acquire(deadline, "read the watched keys");
+    if (reason !== "poll") return permit;
+    const { clock } = this.#deps.session.settings.environment;
+    const freeAt = clock.now() + 1_000 * MAX_READS / MAX_POLLS_PER_SECOND;
+    const release = (): void =>
+      void clock.timer(Math.max(0, freeAt - clock.now()), () => permit.release(), { background: true });
+    return { release, [Symbol.dispose]: release };
   }
 
   /**
@@ -114,6 +129,7 @@ export function getOrCreateHub(deps: FeedDependencies): FeedHub {
 const HUBS = new WeakMap<FeedDependencies["regions"], FeedHub>();
 const FIRST_KEY = new Uint8Array(1);
 const MAX_READS = 128;
+const MAX_POLLS_PER_SECOND = 500;
 const MAX_LOCK_SCANS = 8;
 /**
  * The memory quota for uncommitted prewrites. A transaction that exceeds it is rescanned after its commit.

@@ -2,23 +2,29 @@
 
 import { onAborted } from "../async/sync/abort.ts";
 import { Deadline } from "../async/time/deadline.ts";
-import type { Permit } from "../async/sync/semaphore.ts";
+import type { Timer } from "../async/time/clock.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { anySignal } from "../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp, timestampOf } from "../types.ts";
 import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/barrier_handle.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
-import { defaultMemoryLimit } from "../async/runtime.ts";
+import { type BufferOwner, DEFAULT_BUFFER_BYTES } from "./buffer_budget.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type FeedPosition } from "./cursor.ts";
-import { ChangeFeed } from "./feed.ts";
+import { ChangeFeed, type FeedOptions } from "./feed.ts";
 import { historyLostError, RAW_KEYS } from "./feed_error.ts";
-import { getOrCreateHub, type SnapshotReason } from "./feed_hub.ts";
+import { getOrCreateHub } from "./feed_hub.ts";
 import type { FeedDependencies } from "./feed_dependencies.ts";
 import type { ItemSource } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpillFile } from "./spilled_changes.ts";
+import {
+  type ProgressSource,
+  subscribe,
+  type Subscription,
+  type SubscriptionListener,
+} from "./subscription.ts";
 
 export interface ChangesContext {
   readonly feed: FeedDependencies;
@@ -29,7 +35,7 @@ export interface ChangesContext {
   readonly acquireBarrier: (options: GcBarrierOptions) => Promise<GcBarrierHandle>;
 }
 
-/** An event whose keys have no keyspace prefix, before codecs are applied. */
+/** An event whose keys have no keyspace prefix, before codecs are applied. Other readers share its bytes. */
 export interface ReaderEvent {
   readonly kind: "transaction" | "resolved";
   readonly ts: bigint;
@@ -41,11 +47,10 @@ export interface ReaderEvent {
 export interface ReaderOptions extends ChangesOptions {
   /** The caller reads a snapshot whenever `nextOrStall()` returns undefined. */
   readonly canPoll?: boolean | undefined;
-  /**
-   * Receives each committed row as it arrives: before it is resolved, in any order, and at least once. The
-   * callback must not modify the row's bytes, which are shared with the event delivered later.
-   */
-  readonly onCommit?: ((row: RowChange) => void) | undefined;
+  /** Yields only resolved timestamps, and leaves the rows to the client's `CommitIndex`. */
+  readonly omitsRows?: boolean | undefined;
+  /** Releases the GC barrier while the caller does not read for `historyTtlMs`, as if it had crashed. */
+  readonly releasesWhenIdle?: boolean | undefined;
   /**
    * With `spillDirectory`, a transaction that exceeds the buffer arrives as several events. Events still ascend by
    * `ts`, but a row may be repeated, and only the cursors of `resolved` events are valid.
@@ -58,6 +63,13 @@ export interface ReaderOptions extends ChangesOptions {
   readonly hasExternalBarrier?: boolean | undefined;
 }
 
+export interface SubscribeOptions {
+  readonly listener: SubscriptionListener;
+  readonly signal?: AbortSignal | undefined;
+  /** Polls instead of rejecting ranges whose changes TiKV would lose. */
+  readonly pollsRawKeys?: boolean | undefined;
+}
+
 type FeedBarrier = Pick<GcBarrierHandle, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
 
 /** The entry point of the lazily loaded change feed code. */
@@ -68,11 +80,48 @@ export interface FeedOpener {
     options: ReaderOptions,
     startSignal: AbortSignal,
   ): Promise<ChangeReader>;
+  /** Subscribes a watch or live query. The arguments are those of `startReader()`. */
+  subscribe(
+    ranges: readonly KeyRange[],
+    options: SubscribeOptions,
+    startSignal: AbortSignal,
+  ): Promise<Subscription>;
 }
 
 export function createFeedOpener(context: ChangesContext): FeedOpener {
   return {
     startReader: (ranges, options, startSignal) => startReader(context, { ranges, options, startSignal }),
+    subscribe: async (ranges, { listener, signal, pollsRawKeys }, startSignal) => {
+      const { feed, defaults } = context;
+      const isPolled = pollsRawKeys === true && hasRawKeys(feed, ranges);
+      assertSupported(feed, isPolled ? [] : ranges);
+      // The feed is shared, so one subscriber's signal must not end it.
+      const sharedContext = { ...context, defaults: {} };
+      const options = { canPoll: true, omitsRows: true };
+      return await subscribe(feed, {
+        ranges,
+        listener,
+        signal: anySignal(defaults.signal, signal),
+        startSignal,
+        start: (startSignal) =>
+          isPolled
+            ? Promise.resolve(startPolling(feed, startSignal))
+            : startReader(sharedContext, { ranges, options, startSignal }),
+      });
+    },
+  };
+}
+
+/** Asks for a poll once a second, until the signal aborts or the client closes. */
+function startPolling(feed: FeedDependencies, signal: AbortSignal): ProgressSource {
+  const { closing, settings: { environment: { clock } } } = feed.session;
+  const message = 'A live query polls once a second, because its range includes keys that begin with "r", ' +
+    "whose changes TiKV loses in API version 1: use another prefix, or API version 2";
+  getOrCreateHub(feed).warn(message, message);
+  const deadline = new Deadline(clock, Infinity, anySignal(closing, signal));
+  return {
+    nextOrStall: () => deadline.sleep(POLL_INTERVAL_MS, "poll").then(() => undefined),
+    close: () => Promise.resolve(),
   };
 }
 
@@ -131,9 +180,19 @@ async function startReader(
 }
 
 /** Reads one change feed, and holds a GC barrier at the current position. */
-export class ChangeReader implements ItemSource<ReaderEvent> {
-  readonly #feed: ChangeFeed;
-  readonly #gcBarrier: FeedBarrier;
+export class ChangeReader implements ItemSource<ReaderEvent>, BufferOwner {
+  readonly #feedOptions: Omit<FeedOptions, "startPosition">;
+  readonly #historyTtlMs: number;
+  /** Undefined from `shed()` until the next read. */
+  #feed: ChangeFeed | undefined;
+  /** Undefined once released. */
+  #gcBarrier: FeedBarrier | undefined;
+  /** Whether the barrier was released because the caller stopped reading, and is not being acquired again. */
+  #needsBarrier = false;
+  /** When the last read returned; undefined during a read. */
+  #idleSince: number | undefined;
+  #idleTimer: Timer | undefined;
+  #failure: { readonly error: unknown } | undefined;
   readonly #context: ChangesContext;
   readonly #format: CursorFormat;
   readonly #exceptSource: bigint | undefined;
@@ -143,7 +202,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
   readonly startTs: Timestamp;
   /** The position of the last event returned. */
   #position: FeedPosition;
-  #releasePromise: Promise<void> | undefined;
+  #releasePromise: Promise<void> = Promise.resolve();
 
   constructor({ context, gcBarrier, format, signal, options, ranges, startPosition }: {
     readonly context: ChangesContext;
@@ -154,8 +213,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     readonly ranges: readonly KeyRange[];
     readonly startPosition: FeedPosition;
   }) {
-    const { exceptSource, maxBufferedBytes: maxBytes = DEFAULT_BUFFER_BYTES, canPoll = false, onCommit } =
-      options;
+    const { exceptSource, maxBufferedBytes: maxBytes = DEFAULT_BUFFER_BYTES, canPoll = false } = options;
     this.#context = context;
     this.#format = format;
     this.#exceptSource = exceptSource === undefined ? undefined : BigInt(exceptSource);
@@ -164,25 +222,41 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     this.startTs = gcBarrier.ts;
     const { safePoint } = context;
     const createSpillFile = spillFileFactory(context.feed, options);
-    this.#feed = new ChangeFeed(context.feed, {
+    this.#feedOptions = {
       ranges,
-      startPosition,
       maxBytes,
       createSpillFile,
       splitsTransactions: options.splitsTransactions === true,
       canPoll,
-      onCommit: onCommit && ((row) => onCommit({ ...row, key: context.feed.keys.decodeKey(row.key) })),
+      omitsRows: options.omitsRows === true,
       safePoint,
-    });
-    this.#gcBarrier = gcBarrier;
-    gcBarrier.signal.addEventListener("abort", this.#onBarrierLost);
-    if (gcBarrier.signal.aborted) this.#onBarrierLost();
+    };
+    this.#historyTtlMs = options.historyTtlMs ?? HISTORY_TTL_MS;
+    this.#feed = new ChangeFeed(context.feed, { ...this.#feedOptions, startPosition });
+    if (!this.#feedOptions.omitsRows) getOrCreateHub(context.feed).bufferBudget.owners.add(this);
+    if (options.releasesWhenIdle === true) this.#checkIdle();
+    this.#hold(gcBarrier);
     this.#stopListening = signal && onAborted(signal, this.#onAbort);
     if (signal?.aborted) this.#onAbort();
   }
 
-  get hasMore(): boolean {
-    return this.#feed.hasMore;
+  get maxBytes(): number {
+    return this.#feedOptions.maxBytes;
+  }
+
+  get bufferedBytes(): number {
+    return this.#feed?.bufferedBytes ?? 0;
+  }
+
+  /** If the caller is busy or stuck, drops the whole buffer; its next read resubscribes from its position. */
+  shed(): void {
+    const message = "The change feeds of this client exceed their total buffer limit: " +
+      "the largest backlogs are dropped and fetched again";
+    getOrCreateHub(this.#context.feed).warn(message, message);
+    // The position cannot express a partly delivered transaction.
+    if (this.#idleSince === undefined || this.#feedOptions.splitsTransactions) return this.#feed?.shrink();
+    this.#feed?.close(undefined);
+    this.#feed = undefined;
   }
 
   async next(): Promise<ReaderEvent> {
@@ -194,12 +268,42 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
 
   /** The next event, or undefined once a second while the feed is stalled. */
   async nextOrStall(): Promise<ReaderEvent | undefined> {
+    this.#idleSince = undefined;
+    try {
+      return await this.#read();
+    } finally {
+      this.#idleSince = this.#now;
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#stopListening?.();
+    this.#fail(new TikvError("closed", "The change feed was closed"));
+    const { environment } = this.#context.feed.session.settings;
+    this.#release();
+    if (this.#signal?.aborted) return;
+    // Wait briefly, so that GC is unblocked on return, but do not hang if PD is unavailable.
+    const deadline = Deadline.after(environment.clock, RELEASE_TIMEOUT_MS);
+    await deadline.race(this.#releasePromise, "release the history of changes").catch(() => {});
+  }
+
+  get #now(): number {
+    return this.#context.feed.session.settings.environment.clock.now();
+  }
+
+  async #read(): Promise<ReaderEvent | undefined> {
+    if (this.#failure !== undefined) throw this.#failure.error;
     // Requesting the next event acknowledges the previous one.
-    this.#gcBarrier.advance(checkpointOf(this.#position) as Timestamp);
+    this.#gcBarrier?.advance(checkpointOf(this.#position) as Timestamp);
+    if (this.#needsBarrier && this.#position.startTs === MAX_TS) void this.#reacquireBarrier();
+    const feed = this.#feed ??= new ChangeFeed(this.#context.feed, {
+      ...this.#feedOptions,
+      startPosition: this.#position,
+    });
     for (;;) {
-      const item = await this.#feed.next();
+      const item = await feed.next();
       if (item === undefined) {
-        if (this.#feed.isAbandoned) void this.#release();
+        if (feed.isAbandoned) this.#release();
         return undefined;
       }
       if (item.kind === "resolved") {
@@ -227,48 +331,66 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     }
   }
 
-  /** Makes a waiting `nextOrStall()` return undefined. */
-  interrupt(): void {
-    this.#feed.interrupt();
-  }
-
-  /** Acquires a permit for a snapshot read. */
-  acquireReadPermit(kind: SnapshotReason, signal: AbortSignal | undefined): Promise<Permit> {
+  #checkIdle(): void {
     const { feed } = this.#context;
-    const deadline = new Deadline(
-      feed.session.settings.environment.clock,
-      Infinity,
-      anySignal(this.#signal, signal),
+    const limitMs = Math.max(this.#historyTtlMs, HISTORY_TTL_MS);
+    const remainingMs = limitMs - (this.#now - (this.#idleSince ?? this.#now));
+    if (feed.session.closing.aborted) return;
+    this.#idleTimer = feed.session.settings.environment.clock.timer(
+      remainingMs > 0 ? remainingMs : limitMs,
+      () => this.#checkIdle(),
+      { background: true },
     );
-    return getOrCreateHub(feed).readSemaphores[kind].acquire(deadline, "read the watched keys");
+    if (remainingMs > 0 || this.#gcBarrier === undefined) return;
+    const message = 'A change feed has not been read for "historyTtlMs", and no longer blocks GC';
+    getOrCreateHub(feed).warn(message, message);
+    this.#release();
+    this.#needsBarrier = true;
   }
 
-  /** Emits a rate-limited warning. */
-  warn(message: string, cause: unknown): void {
-    getOrCreateHub(this.#context.feed).warn(message, message, cause);
+  /**
+   * Fails while the position is behind the GC safe point, and is retried after the next resolved event. The
+   * buffered changes remain valid, and the feed itself detects missing history.
+   */
+  async #reacquireBarrier(): Promise<void> {
+    this.#needsBarrier = false;
+    try {
+      const ts = checkpointOf(this.#position) as Timestamp;
+      this.#hold(await this.#context.acquireBarrier({ ts, ttlMs: this.#historyTtlMs }));
+      if (this.#failure !== undefined) this.#release();
+    } catch {
+      this.#needsBarrier = true;
+    }
   }
 
-  async close(): Promise<void> {
-    this.#stopListening?.();
-    this.#feed.close(new TikvError("closed", "The change feed was closed"));
-    const { environment } = this.#context.feed.session.settings;
-    const releasePromise = this.#release();
-    if (this.#signal?.aborted) return;
-    // Wait briefly, so that GC is unblocked on return, but do not hang if PD is unavailable.
-    const deadline = Deadline.after(environment.clock, RELEASE_TIMEOUT_MS);
-    await deadline.race(releasePromise, "release the history of changes").catch(() => {});
+  #hold(gcBarrier: FeedBarrier): void {
+    this.#gcBarrier = gcBarrier;
+    gcBarrier.signal.addEventListener("abort", this.#onBarrierLost);
+    if (gcBarrier.signal.aborted) this.#onBarrierLost();
   }
 
-  #release(): Promise<void> {
-    if (this.#releasePromise !== undefined) return this.#releasePromise;
-    this.#gcBarrier.signal.removeEventListener("abort", this.#onBarrierLost);
-    const releasePromise = this.#releasePromise = Promise.resolve(this.#gcBarrier[Symbol.asyncDispose]());
+  #release(): void {
+    const gcBarrier = this.#gcBarrier;
+    if (gcBarrier === undefined) return;
+    this.#gcBarrier = undefined;
+    gcBarrier.signal.removeEventListener("abort", this.#onBarrierLost);
+    const releasePromise = this.#releasePromise = Promise.resolve(gcBarrier[Symbol.asyncDispose]());
     this.#context.feed.session.background.start("release the history of changes", () => releasePromise);
-    return releasePromise;
   }
 
-  readonly #onBarrierLost = (): void => this.#feed.close(toReaderError(this.#gcBarrier.signal.reason));
-  readonly #onAbort = (): void => this.#feed.close(this.#signal?.reason);
+  #fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.#feed?.close(error);
+    this.#idleTimer?.cancel();
+    getOrCreateHub(this.#context.feed).bufferBudget.owners.delete(this);
+  }
+
+  readonly #onBarrierLost = (): void => this.#fail(toReaderError(this.#gcBarrier?.signal.reason));
+  readonly #onAbort = (): void => {
+    this.#fail(this.#signal?.reason);
+    // The caller may never read again.
+    this.#release();
+  };
 }
 
 function noBarrier(ts: Timestamp): Promise<FeedBarrier> {
@@ -301,10 +423,8 @@ function checkpointOf({ commitTs, startTs }: FeedPosition): bigint {
 }
 
 /** Rejects feeds that would lose changes or crash TiKV. */
-function assertSupported(
-  { session: { settings }, keys }: FeedDependencies,
-  ranges: readonly KeyRange[],
-): void {
+function assertSupported(feed: FeedDependencies, ranges: readonly KeyRange[]): void {
+  const { session: { settings }, keys } = feed;
   if (keys.apiVersion === "v2") return;
   if (keys.mode === "raw") {
     const message = `Raw change feeds need API version 2: raw data has no timestamps in "${keys.apiVersion}"`;
@@ -317,8 +437,9 @@ function assertSupported(
       `Change feeds are unsupported in "dataMode" "mixed" of API version 1: ${reason}`,
     );
   }
-  if (ranges.some((range) => intersect(range, RAW_KEYS) !== undefined)) {
-    const reason = 'TiKV loses their changes in API version 1; use two ranges, up to "r" and from "s"';
+  if (hasRawKeys(feed, ranges)) {
+    const reason = "TiKV loses their changes in API version 1; use another prefix, or two ranges, " +
+      'up to "r" and from "s"';
     throw new TikvError(
       "unsupported",
       `The change feed's range includes keys that begin with "r": ${reason}`,
@@ -326,6 +447,11 @@ function assertSupported(
   }
 }
 
+function hasRawKeys({ keys }: FeedDependencies, ranges: readonly KeyRange[]): boolean {
+  return keys.apiVersion !== "v2" && ranges.some((range) => intersect(range, RAW_KEYS) !== undefined);
+}
+
+const POLL_INTERVAL_MS = 1_000;
 const HISTORY_TTL_MS = 300_000;
 /**
  * The assumed maximum age of a raw write's timestamp. Stores prefetch timestamps 3 s ahead
@@ -334,4 +460,3 @@ const HISTORY_TTL_MS = 300_000;
 const RAW_TIMESTAMP_AGE = timestampOf(10_000);
 /** How long `close()` waits for PD. */
 const RELEASE_TIMEOUT_MS = 1_000;
-const DEFAULT_BUFFER_BYTES = defaultMemoryLimit({ standardMib: 64, workersMib: 16 });

@@ -14,6 +14,7 @@ import type { Region } from "../region/cache/region.ts";
 import type { CachedStore } from "../region/cache/store.ts";
 import { MAX_TS, timestampOf } from "../types.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
+import type { CommitIndex } from "./commit_index.ts";
 import { classifyFeedError, classifyStatus, type FeedFailure, messageOf } from "./feed_error.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RangeIndex } from "./range_index.ts";
@@ -34,7 +35,8 @@ export interface Subscriber {
   readonly requestId: bigint;
   /** A multiplier of the timeouts for an unresponsive store. */
   readonly timeoutScale: number;
-  onChanges(changes: readonly RowChange[]): void;
+  /** Undefined if the subscriber gets its rows from the `CommitIndex`. */
+  readonly onChanges: ((changes: readonly RowChange[]) => void) | undefined;
   /** The incremental scan has finished. Precedes `onResolvedTs`. */
   onInitialized(): void;
   onResolvedTs(ts: bigint): void;
@@ -58,6 +60,7 @@ export interface RegionSubscription {
 export interface RegionFeedOptions {
   readonly region: Region;
   readonly timers: AlignedTimers;
+  readonly commits: CommitIndex;
   readonly lockScans: Semaphore;
   readonly memoryQuota: MemoryQuota;
   /** Called when the last subscription has been cancelled or has failed. */
@@ -85,6 +88,7 @@ export class RegionFeed {
   readonly #options: RegionFeedOptions;
   readonly #store: CachedStore;
   readonly #members = new Set<SubscriberState>();
+  /** The members that have `onChanges`. */
   readonly #index = new RangeIndex<SubscriberState>();
   /** Waiting for a backfill slot. */
   readonly #pendingBackfills = new Set<SubscriberState>();
@@ -117,7 +121,7 @@ export class RegionFeed {
     const { start, end } = this.#deps.keys.encodeRange(subscriber.range);
     const member: SubscriberState = { start, end, subscriber, isInitialized: false, hasResolvedTs: false };
     this.#members.add(member);
-    this.#index.add(member);
+    if (subscriber.onChanges !== undefined) this.#index.add(member);
     if (this.#liveRegistration === undefined) this.#start(member);
     if (member !== this.#initialMember) this.#pendingBackfills.add(member);
     this.#startBackfills();
@@ -178,6 +182,7 @@ export class RegionFeed {
     const { id: regionId, version, confVer } = this.#options.region;
     const { address } = this.#store;
     const isLive = members === this.#members;
+    const isIndexed = [...members].some(({ subscriber }) => subscriber.onChanges === undefined);
     const changes: RowChange[] = [];
     // The live registration filters nothing, because later subscribers may have earlier checkpoints.
     const matcher = new RowMatcher(
@@ -206,6 +211,7 @@ export class RegionFeed {
         }
         const { minDroppedCommitTs = MAX_TS } = matcher;
         if (minDroppedCommitTs < this.#minDroppedCommitTs) this.#minDroppedCommitTs = minDroppedCommitTs;
+        if (isLive || isIndexed) this.#options.commits.dispatch(changes, isLive ? this.#resolvedTs : 0n);
         this.#deliver(changes.splice(0), members);
         if (!outcomes.includes("initialized")) return;
         if (isLive) this.#advancedAt = this.#now;
@@ -245,16 +251,14 @@ export class RegionFeed {
   #deliver(changes: readonly RowChange[], members: ReadonlySet<SubscriberState>): void {
     const batches = new Map<SubscriberState, RowChange[]>();
     for (const change of changes) {
-      let needsCopy = false;
       for (const member of this.#index.containing(change.key)) {
         if (!members.has(member) || change.commitTs <= member.subscriber.checkpointTs) continue;
         const batch = batches.get(member) ?? [];
-        batch.push(needsCopy ? copyChange(change) : change);
+        batch.push(change);
         batches.set(member, batch);
-        needsCopy = true;
       }
     }
-    for (const [member, batch] of batches) if (members.has(member)) member.subscriber.onChanges(batch);
+    for (const [member, batch] of batches) if (members.has(member)) member.subscriber.onChanges?.(batch);
   }
 
   /**
@@ -386,16 +390,6 @@ export class RegionFeed {
     const isScanned = this.#foundNoLockAt >= this.#advancedAt;
     return { cause: isScanned ? STALE_LOCK_MESSAGE : "the client is scanning its locks", isTentative: true };
   }
-}
-
-/** Deep-copies a change, so that readers never share buffers. */
-function copyChange(change: RowChange): RowChange {
-  return {
-    ...change,
-    key: change.key.slice(),
-    value: change.value?.slice(),
-    oldValue: change.oldValue?.slice(),
-  };
 }
 
 const STALE_LOCK_MESSAGE = "no lock blocks its resolved timestamp, so TiKV may be tracking a stale lock; " +

@@ -9,7 +9,7 @@ import { equalBytes } from "../bytes/compare.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { EMPTY } from "../bytes/concat.ts";
 
-/** A committed change of one encoded key. */
+/** A committed change of one encoded key. All readers of a client share it. */
 export interface RowChange {
   readonly key: Uint8Array;
   /** Undefined for a delete. */
@@ -19,6 +19,8 @@ export interface RowChange {
   readonly startTs: bigint;
   readonly commitTs: bigint;
   readonly txnSource: bigint;
+  /** The number of buffers that hold it; see `BufferBudget`. */
+  holders?: number;
 }
 
 /** The result of processing a row. After `lost-prewrite` the region must be rescanned. */

@@ -2,9 +2,13 @@
 // Implements `client.watch()`: the latest state of some keys, initially and after each change.
 //
 // A committed row is only a hint until it is resolved, because other rows of its transaction, or earlier
-// commits, may still be in flight. A hint therefore triggers a snapshot read of all keys. Large watches rely
-// on resolved events instead.
+// commits, may still be in flight. A hint therefore triggers a snapshot read of all keys. A large watch waits for
+// the resolved timestamp instead, and reads only the hinted keys at that timestamp. A watch reads only while its
+// consumer waits, and keeps no values but those of its state.
 
+import type { Permit } from "../async/sync/semaphore.ts";
+import { Sleeper } from "../async/time/sleeper.ts";
+import type { Clock } from "../async/time/clock.ts";
 import { compareBytes, equalBytes } from "../bytes/compare.ts";
 import { attachToJson } from "../bytes/json_form.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../bytes/key_map.ts";
@@ -15,13 +19,13 @@ import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, type ByteValues, ROOT_CODEC, subCodec, type ValueOut } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkMethods, checkNames, checkSignal, optionNames } from "../config/checks.ts";
-import { anySignal } from "../observe/lifecycle.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { SnapshotReason } from "./feed_hub.ts";
 import { type ItemSource, LazyIterator, type ScopeGuard } from "./lazy_iterator.ts";
-import type { ChangeReader, FeedOpener } from "./reader.ts";
+import type { FeedOpener } from "./reader.ts";
 import type { RowChange } from "./row_matcher.ts";
+import type { Subscription, SubscriptionListener } from "./subscription.ts";
 
 /** Options of `client.watch()`. */
 export interface WatchOptions<V extends Codec<unknown> = ByteValues> {
@@ -44,6 +48,7 @@ export interface WatchedState<V = Uint8Array> {
 export interface WatchContext {
   readonly load: () => Promise<FeedOpener>;
   readonly guard: ScopeGuard;
+  readonly clock: Clock;
   readonly snapshot: (
     options: { readonly ts: Timestamp | undefined; readonly signal?: AbortSignal | undefined },
   ) => Promise<Snapshot>;
@@ -67,16 +72,9 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
       new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(
         context.guard,
         async (startSignal) => {
-          const { startReader } = await context.load();
-          let watch: Watch<ValueOut<V>> | undefined = undefined;
-          // `watch` is assigned before the first row arrives, which happens in a later event loop task.
-          const onCommit = (row: RowChange): void => watch?.onCommit(row);
-          const reader = await startReader(
-            watchTarget.ranges,
-            { signal, canPoll: true, onCommit },
-            startSignal,
-          );
-          return watch = new Watch({ reader, watchTarget, decode, context, signal });
+          const watch = new Watch({ watchTarget, decode, context });
+          await watch.start(signal, startSignal);
+          return watch;
         },
         (state) => state,
       ),
@@ -111,83 +109,160 @@ function toWatchTarget(target: Iterable<KeyInput> | PrefixInput): WatchTarget {
 }
 
 interface WatchDependencies<V> {
-  readonly reader: ChangeReader;
   readonly watchTarget: WatchTarget;
   readonly decode: (bytes: Uint8Array, key: Uint8Array) => V;
   readonly context: WatchContext;
-  readonly signal: AbortSignal | undefined;
 }
 
-class Watch<V> implements ItemSource<WatchedState<V>> {
+/** The commit timestamps of one key that the state does not include yet. */
+interface Hint {
+  firstTs: bigint;
+  lastTs: bigint;
+}
+
+/** A read of all keys at a new timestamp, or of the hinted keys at the resolved timestamp. */
+type WatchRead = SnapshotReason | "hinted";
+
+class Watch<V> implements ItemSource<WatchedState<V>>, SubscriptionListener {
   readonly #options: WatchDependencies<V>;
   readonly #entries = new KeyMap<V>();
+  /** Aborted with the error that ended the watch. */
   readonly #abortController = new AbortController();
+  readonly #sleeper: Sleeper;
   /** The undecoded values, for comparison with the next snapshot. */
   readonly #encodedValues = new KeyMap<Uint8Array>();
+  readonly #hints = new KeyMap<Hint>();
+  #subscription: Subscription | undefined;
   #changedKeys = new KeyMap<true>();
   #storedBytes = 0;
-  /** The commitTs of each key's latest unresolved commit that the state does not include yet. */
-  readonly #hints = new KeyMap<bigint>();
+  /** False before the first read, and after more hints than are worth keeping. */
+  #isListening = false;
+  /** Whether a commit calls for a read of all keys. */
   #needsRead = false;
-  /** The timestamp of the last snapshot or resolved event; the state includes all commits up to it. */
+  /** Whether `#hints` may lack a commit. */
+  #hasGap = false;
+  /** The timestamp of the state. */
   #ts: Timestamp | undefined;
 
   constructor(options: WatchDependencies<V>) {
     this.#options = options;
+    this.#sleeper = new Sleeper(options.context.clock);
+  }
+
+  async start(signal: AbortSignal | undefined, startSignal: AbortSignal): Promise<void> {
+    const { context, watchTarget: { ranges } } = this.#options;
+    const { subscribe } = await context.load();
+    this.#subscription = await subscribe(ranges, { listener: this, signal }, startSignal);
   }
 
   async next(): Promise<WatchedState<V>> {
-    const { reader } = this.#options;
-    if (this.#ts === undefined) return this.#state(await this.#read("initial"));
+    const subscription = this.#subscription as Subscription;
+    const isInitial = this.#ts === undefined;
     for (;;) {
-      // Drain buffered events before a snapshot read: that frees the buffer and advances the GC barrier.
-      const event = this.#needsRead && !reader.hasMore ? undefined : await reader.nextOrStall();
-      if (event === undefined) await this.#poll();
-      else if (event.ts > this.#ts) {
-        for (const { key, value } of event.rows) this.#apply(key, value);
-        if (event.kind !== "resolved") continue;
-        this.#advance(event.ts as Timestamp);
-      }
-      // Return only the latest state: a slow consumer skips intermediate ones.
-      const isLatest = event === undefined || (!reader.hasMore && !this.#needsRead);
-      if (isLatest && this.#changedKeys.size > 0) return this.#state(this.#ts);
+      this.#abortController.signal.throwIfAborted();
+      const read = this.#nextRead(subscription);
+      if (read === undefined) await this.#sleeper.wait(Infinity);
+      else await this.#read(read, subscription).catch((error) => this.#onReadError(error, subscription));
+      if (this.#ts !== undefined && (isInitial || this.#changedKeys.size > 0)) return this.#state(this.#ts);
     }
   }
 
-  /** Records a row that is committed but not yet resolved. */
   onCommit({ key, commitTs }: RowChange): void {
-    const isLarge = this.#encodedValues.size > MAX_HINTED_ENTRIES || this.#storedBytes > MAX_HINTED_BYTES;
-    if (isLarge || commitTs <= (this.#ts ?? 0n)) return;
-    const isNewest = commitTs > (this.#hints.get(key) ?? 0n);
-    if (isNewest && this.#hints.size < MAX_HINTED_ENTRIES) this.#hints.set(key.slice(), commitTs);
-    this.#needsRead = true;
-    this.#options.reader.interrupt();
-  }
-
-  close(): Promise<void> {
-    this.#abortController.abort();
-    return this.#options.reader.close();
-  }
-
-  async #poll(): Promise<void> {
-    const kind = this.#needsRead ? "commit" : "poll";
-    this.#needsRead = false;
-    try {
-      await this.#read(kind);
-    } catch (error) {
-      if (!TikvError.is(error) || error.retry === "never") throw error;
-      this.#options.reader.warn("watch() failed to poll its keys and will retry", error);
+    if (commitTs <= (this.#ts ?? 0n)) return;
+    const hint = this.#hints.get(key);
+    const keyCount = this.#options.watchTarget.keys?.length ?? this.#encodedValues.size;
+    if (hint !== undefined) {
+      if (commitTs < hint.firstTs) hint.firstTs = commitTs;
+      if (commitTs > hint.lastTs) hint.lastTs = commitTs;
+    } else if (this.#hints.size < keyCount + EXTRA_HINTS) {
+      this.#hints.set(key, { firstTs: commitTs, lastTs: commitTs });
+    } else {
+      // Reading all keys is now cheaper, and until then further commits cost nothing.
+      this.#subscription?.listenTo(undefined);
+      this.#isListening = false;
     }
+    const isLarge = this.#encodedValues.size > MAX_REREAD_ENTRIES || this.#storedBytes > MAX_REREAD_BYTES;
+    if (isLarge && this.#isListening) return;
+    this.#needsRead = true;
+    this.#subscription?.cancelPoll();
+    this.#sleeper.wake();
   }
 
-  /** Replaces the state with a snapshot. The state is unchanged if the read fails. */
-  async #read(kind: SnapshotReason): Promise<Timestamp> {
-    const { reader, watchTarget: { keys, ranges }, context, signal } = this.#options;
-    const ts = kind === "initial" ? reader.startTs : undefined;
-    const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#abortController.signal) });
+  onGap(): void {
+    this.#hasGap = true;
+    this.#sleeper.wake();
+  }
+
+  onResolved(): void {
+    if (this.#hints.size > 0) this.#sleeper.wake();
+  }
+
+  onError(error: unknown): void {
+    this.#abortController.abort(error);
+    this.#sleeper.wake();
+  }
+
+  async close(): Promise<void> {
+    this.onError(new TikvError("closed", "The watch was closed"));
+    await this.#subscription?.close();
+  }
+
+  #nextRead({ resolvedTs }: Subscription): WatchRead | undefined {
+    if (this.#ts === undefined) return "initial";
+    if (this.#needsRead || !this.#isListening) return "commit";
+    if (this.#hasGap) return "poll";
+    return this.#keysHintedUpTo(resolvedTs).length > 0 ? "hinted" : undefined;
+  }
+
+  #keysHintedUpTo(ts: bigint): Uint8Array[] {
+    return [...this.#hints].filter(([, { firstTs }]) => firstTs <= ts).map(([key]) => key);
+  }
+
+  async #read(read: WatchRead, subscription: Subscription): Promise<void> {
+    if (read === "hinted") return await this.#readHinted(subscription);
+    if (read !== "poll") return await this.#readAll(subscription, read);
+    // Polls can queue for long, so they fetch their timestamp afterwards.
+    const permit = await subscription.acquireReadPermit(read, this.#abortController.signal);
+    if (permit !== undefined) await this.#readAll(subscription, undefined).finally(permit.release);
+  }
+
+  async #readHinted(subscription: Subscription): Promise<void> {
+    const { signal } = this.#abortController;
+    const ts = subscription.resolvedTs as Timestamp;
+    const keys = this.#keysHintedUpTo(ts);
+    const snapshot = await this.#options.context.snapshot({ ts, signal });
+    const permit = await subscription.acquireReadPermit("commit", signal);
+    const values = await snapshot.batchGet(keys).finally(permit?.release);
+    for (const key of keys) this.#apply(key, values.get(key));
+    this.#advance(ts);
+  }
+
+  /**
+   * Replaces the state with a new snapshot. The state is unchanged if the read fails.
+   *
+   * @param reason undefined if the caller holds a permit
+   */
+  async #readAll(subscription: Subscription, reason: SnapshotReason | undefined): Promise<void> {
+    const { watchTarget: { keys, ranges }, context } = this.#options;
+    const { signal } = this.#abortController;
+    const wasListening = this.#isListening;
+    const hadGap = this.#hasGap || !wasListening;
+    const minTs = hadGap ? subscription.maxCommitTs : 0n;
+    if (!wasListening) {
+      subscription.listenTo(keys === undefined ? { keys: [], ranges } : { keys, ranges: [] });
+    }
+    [this.#isListening, this.#needsRead, this.#hasGap] = [true, false, false];
     const values = new KeyMap<Uint8Array>();
-    const permit = await reader.acquireReadPermit(kind, this.#abortController.signal);
+    let snapshot: Snapshot;
+    let permit: Permit | undefined;
     try {
+      // The first read can save a request.
+      const { startTs } = subscription;
+      const ts = !wasListening && this.#ts === undefined && startTs !== undefined && startTs >= minTs
+        ? startTs
+        : undefined;
+      snapshot = await context.snapshot({ ts: ts as Timestamp | undefined, signal });
+      permit = reason && await subscription.acquireReadPermit(reason, signal);
       if (keys !== undefined) {
         for (const [key, value] of await snapshot.batchGet(keys)) values.set(key, value);
       } else {
@@ -195,37 +270,53 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
           for await (const { key, value } of snapshot.scan(range)) values.set(key, value);
         }
       }
+    } catch (error) {
+      this.#hasGap ||= hadGap;
+      throw error;
     } finally {
-      permit.release();
+      permit?.release();
     }
     for (const key of [...this.#encodedValues.keys()]) if (!values.has(key)) this.#apply(key, undefined);
-    for (const [key, value] of values) {
-      const previous = this.#encodedValues.get(key);
-      if (previous === undefined || !equalBytes(previous, value)) this.#apply(key, value);
-    }
-    return this.#advance(snapshot.ts);
+    for (const [key, value] of values) this.#apply(key, value);
+    this.#hasGap ||= snapshot.ts < minTs;
+    this.#advance(snapshot.ts);
   }
 
-  #advance(ts: Timestamp): Timestamp {
-    for (const [key, commitTs] of [...this.#hints]) {
-      if (commitTs > ts) continue;
+  async #onReadError(error: unknown, subscription: Subscription): Promise<void> {
+    this.#abortController.signal.throwIfAborted();
+    if (!TikvError.is(error)) throw error;
+    // The feed's GC barrier does not wait for this watch.
+    if (error.kind === "snapshot-too-old") this.#hasGap = true;
+    else if (error.retry === "never" || this.#ts === undefined) throw error;
+    subscription.warn("watch() failed to poll its keys and will retry", error);
+    await this.#sleeper.wait(RETRY_MS);
+  }
+
+  #advance(ts: Timestamp): void {
+    for (const [key, hint] of this.#hints) {
+      if (hint.firstTs <= ts) hint.firstTs = ts + 1n;
+      if (hint.lastTs > ts) continue;
       this.#hints.delete(key);
       // Mark the key as changed here, because a snapshot diff cannot detect a write of the same value.
-      this.#changedKeys.set(key, true);
+      if (this.#ts !== undefined) this.#changedKeys.set(key.slice(), true);
     }
     this.#needsRead &&= this.#hints.size > 0;
-    return this.#ts = ts;
+    this.#ts = ts;
   }
 
   #apply(key: Uint8Array, value: Uint8Array | undefined): void {
+    const previous = this.#encodedValues.get(key);
+    if (previous === undefined ? value === undefined : value !== undefined && equalBytes(previous, value)) {
+      return;
+    }
     this.#changedKeys.set(key.slice(), true);
-    this.#storedBytes += (value?.length ?? 0) - (this.#encodedValues.get(key)?.length ?? 0);
+    this.#storedBytes += (value?.length ?? 0) - (previous?.length ?? 0);
     if (value === undefined) {
       this.#entries.delete(key);
       this.#encodedValues.delete(key);
     } else {
       this.#encodedValues.set(key.slice(), value.slice());
-      this.#entries.set(key, this.#options.decode(value, key));
+      this.#entries.set(key.slice(), this.#options.decode(value, key));
     }
   }
 
@@ -236,7 +327,10 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   }
 }
 
-/** Above either limit, a hint does not trigger a snapshot read. */
-const MAX_HINTED_ENTRIES = 1_000;
-const MAX_HINTED_BYTES = 1024 * 1024;
+/** Above either limit, a hint does not trigger a read of all keys. */
+const MAX_REREAD_ENTRIES = 1_000;
+const MAX_REREAD_BYTES = 1024 * 1024;
+/** How many more hints than keys a watch keeps. */
+const EXTRA_HINTS = 64;
+const RETRY_MS = 1_000;
 const OPTION_NAMES = optionNames<WatchOptions>({ value: true, signal: true });

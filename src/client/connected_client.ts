@@ -79,6 +79,7 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     const context = {
       load: () => this.#startFeeds("txn"),
       guard: this.#layers.running,
+      clock: this.#layers.settings.environment.clock,
       snapshot: (snapshotOptions: SnapshotOptions) => this.snapshot(snapshotOptions),
     };
     return createWatch(context, target, options);

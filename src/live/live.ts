@@ -32,9 +32,9 @@ export interface LiveOptions {
  * result. Concurrent iterations share one query and its result objects; the query runs only while an iterator
  * is active.
  *
- * The callback may read only within `range`, which can be a list; any other read is a `RangeError`. An error from the
+ * The callback may read only within `range`: a range, a collection with its indexes, or a list of them. Any other read is a `RangeError`. An error from the
  * callback ends all iterations. Outages are retried, and reported to the client's logger. The requirements of
- * `client.changes()` apply.
+ * `client.changes()` apply, but a range with keys that start with `r` is polled instead of rejected.
  *
  * @experimental
  */
@@ -49,7 +49,7 @@ export function live<T>(
   if (feeds === undefined) {
     throw new TypeError(`Cannot run a live query on ${describeType(client)}: expected a client of connect()`);
   }
-  const ranges = mergeRanges([range].flat().map(toRange));
+  const ranges = mergeRanges([range].flat().flatMap(toRanges));
   if (ranges.length === 0) throw new RangeError("Cannot run a live query: its range is empty");
   if (typeof callback !== "function") {
     throw new TypeError(`Cannot use ${describeType(callback)} as a live query: expected a function`);
@@ -80,6 +80,13 @@ export function live<T>(
         (result) => result,
       ),
   };
+}
+
+/** A collection is a `{ prefix }` that also has the prefix of its indexes. */
+function toRanges(input: RangeInput): KeyRange[] {
+  const range = toRange(input);
+  const isCollection = "indexPrefix" in input && input.indexPrefix instanceof Uint8Array;
+  return isCollection ? [range, toRange({ prefix: input.indexPrefix as Uint8Array })] : [range];
 }
 
 function equalRanges(a: readonly KeyRange[], b: readonly KeyRange[]): boolean {

@@ -2,7 +2,7 @@
 // Each run of a live query is a read-only serializable transaction, which records its read set and commits
 // without an RPC.
 
-import type { Clock } from "../async/time/clock.ts";
+import type { Clock, Timer } from "../async/time/clock.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { contains, covers, type KeyRange } from "../bytes/key_range.ts";
 import { redactKey } from "../bytes/redact.ts";
@@ -19,6 +19,7 @@ import type { TransactionCore } from "../txn/transaction/core.ts";
 import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts";
 import type { CallOptions, Entry, Timestamp } from "../types.ts";
 import { equalBytes, lowerBound } from "../bytes/compare.ts";
+import type { Interest } from "../changes/commit_index.ts";
 import { RangeIndex } from "../changes/range_index.ts";
 import type { RowChange } from "../changes/row_matcher.ts";
 
@@ -29,13 +30,19 @@ export interface Query<T> {
   readonly callback: (reader: Reader) => Promise<T> | T;
 }
 
-/** Runs the callback at a new timestamp. */
+/** Runs the callback at a new timestamp. Calls `onIdle` if it waits for something other than a read. */
 export function runQuery<T>(
   { client, ranges, callback }: Query<T>,
-  signal: AbortSignal,
+  { signal, onIdle }: { readonly signal: AbortSignal; readonly onIdle: () => void },
 ): Promise<{ readonly value: T; readonly ts: Timestamp; readonly reads: Reads }> {
+  let idleTimer: Timer | undefined;
   return inTransaction({ client, signal }, async (core) => {
     const source = new GuardedSource(core, ranges);
+    const checkIdle = (): void => {
+      if (source.pendingReads === 0) onIdle();
+      else idleTimer = source.clock.timer(IDLE_CHECK_MS, checkIdle, { background: true });
+    };
+    idleTimer = source.clock.timer(IDLE_CHECK_MS, checkIdle, { background: true });
     let value: T;
     try {
       value = await callback(new StatementReader(source, ROOT_CODEC));
@@ -43,7 +50,7 @@ export function runQuery<T>(
       source.throwIfFailed();
     }
     return { value, ts: core.reads.ts, reads: collectReads(core) };
-  });
+  }).finally(() => idleTimer?.cancel());
 }
 
 /**
@@ -89,6 +96,7 @@ function collectReads({ reads: { readSet }, settings }: TransactionCore): Reads 
 class GuardedSource implements ByteSource {
   readonly names: ReadNames;
   readonly clock: Clock;
+  pendingReads = 0;
   readonly #inner: TransactionSource;
   readonly #ranges: readonly KeyRange[];
   readonly #revealKeys: boolean;
@@ -107,7 +115,7 @@ class GuardedSource implements ByteSource {
   }
 
   get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<ReadValue | undefined> {
-    return this.#inner.get(this.#checkKey(key), name, options).catch(this.#fail);
+    return this.#track(this.#inner.get(this.#checkKey(key), name, options));
   }
 
   batchGet<T>(
@@ -115,24 +123,34 @@ class GuardedSource implements ByteSource {
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
   ): Promise<KeyMap<ReadValue | undefined>> {
-    return this.#inner.batchGet(keys, (key) => this.#checkKey(encode(key)), options).catch(this.#fail);
+    return this.#track(this.#inner.batchGet(keys, (key) => this.#checkKey(encode(key)), options));
   }
 
   scan(request: ScanRequest): PageOpener {
     this.#checkRange(request.range);
-    const [innerScan, fail] = [this.#inner.scan(request), this.#fail];
-    return async function* (limit, timing): ReturnType<PageOpener> {
-      try {
-        yield* innerScan(limit, timing);
-      } catch (error) {
-        fail(error);
-      }
-    };
+    const innerScan = this.#inner.scan(request);
+    return (limit, timing) => this.#trackPages(innerScan(limit, timing));
   }
 
   count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
     this.#checkRange(range);
-    return this.#inner.count(range, options).catch(this.#fail);
+    return this.#track(this.#inner.count(range, options));
+  }
+
+  #track<T>(read: Promise<T>): Promise<T> {
+    this.pendingReads++;
+    return read.catch(this.#fail).finally(() => this.pendingReads--);
+  }
+
+  async *#trackPages(pages: ReturnType<PageOpener>): ReturnType<PageOpener> {
+    this.pendingReads++;
+    try {
+      yield* pages;
+    } catch (error) {
+      this.#fail(error);
+    } finally {
+      this.pendingReads--;
+    }
   }
 
   #checkKey(key: Uint8Array): Uint8Array {
@@ -151,7 +169,7 @@ class GuardedSource implements ByteSource {
     return this.#fail(
       new RangeError(
         `Cannot read ${description}: it is outside the range of the live query. ` +
-          "Pass every range that the callback reads, including the index prefix of a collection",
+          "Pass every range that the callback reads, or the collection itself to include its index prefix",
       ),
     );
   }
@@ -191,6 +209,11 @@ export class ReadSetIndex {
     for (const { range } of reads.counts) this.#ranges.add({ ...range, isChangedBy: changesCount });
   }
 
+  get interest(): Interest {
+    const { keys, ranges, counts } = this.reads;
+    return { keys: keys.map(({ key }) => key), ranges: [...ranges, ...counts].map(({ range }) => range) };
+  }
+
   isChangedBy(row: RowChange): boolean {
     if (row.commitTs <= this.#ts) return false;
     if (this.#keys.get(row.key)?.some((check) => check(row)) === true) return true;
@@ -209,3 +232,5 @@ function invalidatesRead(
   if (row.value === undefined) return read.exists;
   return !read.exists || (read.value !== undefined && !equalBytes(read.value, row.value));
 }
+
+const IDLE_CHECK_MS = 100;

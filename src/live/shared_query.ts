@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// The feed reports every commit after its startTs at least once, in any order. A result stays current until a
-// change invalidates its read set. If changes may have been missed or dropped, the read set is validated
-// against the cluster.
+// A result stays current until a commit invalidates its read set. Between runs, a query listens only to that read
+// set; during a run, to all its ranges. If commits may have been missed or dropped, the read set is validated against
+// the cluster.
 
 import { onAborted } from "../async/sync/abort.ts";
 import type { Clock } from "../async/time/clock.ts";
 import { Sleeper } from "../async/time/sleeper.ts";
 import { attachToJson } from "../bytes/json_form.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
+import type { SnapshotReason } from "../changes/feed_hub.ts";
 import type { ItemSource } from "../changes/lazy_iterator.ts";
 import type { FeedOpener } from "../changes/reader.ts";
 import type { RowChange } from "../changes/row_matcher.ts";
+import type { Subscription } from "../changes/subscription.ts";
 import { getInternals } from "../client/internals.ts";
 import { type RetryTask, retryWithBackoff } from "../client/retrying.ts";
 import { TikvError } from "../errors.ts";
@@ -46,8 +48,9 @@ export class SharedQuery<T> {
   /** Undefined while the result is missing or outdated. */
   #readSetIndex: ReadSetIndex | undefined;
   #needsValidation = false;
-  /** The highest commitTs that the feed has reported, or the feed's startTs if that is higher. */
-  #maxCommitTs = 0n;
+  /** Undefined until the feed has started; replaced after it fails. */
+  #subscription: Subscription | undefined;
+  #nextRunAt = -Infinity;
   /** Changes received during a run. They are checked once its read set is known. */
   #bufferedChanges: { readonly rows: RowChange[]; sizeBytes: number } | undefined;
 
@@ -98,34 +101,54 @@ export class SharedQuery<T> {
     return { client: this.#options.client, name, signal: this.#abortController.signal };
   }
 
+  /** Rejects when the feed fails or the query ends. */
   async #consumeFeed(): Promise<void> {
     const { signal } = this.#abortController;
-    const { startReader } = await this.#options.loadFeedOpener();
-    const onCommit = (row: RowChange): void => this.#onRow(row);
-    const reader = await startReader(this.ranges, { signal, canPoll: true, onCommit }, signal);
+    const { subscribe } = await this.#options.loadFeedOpener();
+    const ended = Promise.withResolvers<{ readonly error: unknown }>();
+    const listener = {
+      onCommit: (row: RowChange): void => this.#onRow(row),
+      onGap: (): void => this.#requestValidation(),
+      onError: (error: unknown): void => ended.resolve({ error }),
+    };
+    const subscription = await subscribe(this.ranges, { listener, pollsRawKeys: true }, signal);
+    const stopListening = onAborted(signal, () => listener.onError(signal.reason));
     try {
-      if (reader.startTs > this.#maxCommitTs) this.#maxCommitTs = reader.startTs;
+      signal.throwIfAborted();
+      this.#subscription = subscription;
+      this.#listen();
       this.#requestValidation();
-      // `onCommit` has already handled these rows. Draining the events frees the buffer and advances the GC
-      // barrier.
-      for (;;) if (await reader.nextOrStall() === undefined) this.#requestValidation();
+      throw (await ended.promise).error;
     } finally {
-      await reader.close();
+      stopListening();
+      await subscription.close();
     }
   }
 
+  #listen(): void {
+    const isRunning = this.#bufferedChanges !== undefined;
+    this.#subscription?.listenTo(
+      isRunning ? { keys: [], ranges: this.ranges } : this.#readSetIndex?.interest,
+    );
+  }
+
   #onRow(row: RowChange): void {
-    if (row.commitTs > this.#maxCommitTs) this.#maxCommitTs = row.commitTs;
     const buffered = this.#bufferedChanges;
     if (buffered !== undefined) {
       buffered.sizeBytes += ROW_OVERHEAD_BYTES + row.key.length + (row.value?.length ?? 0) +
         (row.oldValue?.length ?? 0);
-      if (buffered.sizeBytes <= MAX_PENDING_BYTES) buffered.rows.push(row);
-      else this.#requestValidation();
-    } else if (this.#readSetIndex?.isChangedBy(row) === true) {
-      this.#readSetIndex = undefined;
-      this.#refreshSignal.wake();
-    }
+      if (buffered.sizeBytes <= MAX_PENDING_BYTES) return void buffered.rows.push(row);
+      this.#bufferedChanges = undefined;
+      this.#listen();
+      this.#requestValidation();
+    } else if (this.#readSetIndex?.isChangedBy(row) === true) this.#invalidate();
+  }
+
+  #invalidate(): void {
+    this.#readSetIndex = undefined;
+    this.#listen();
+    this.#subscription?.cancelPoll();
+    this.#refreshSignal.wake();
   }
 
   #requestValidation(): void {
@@ -141,38 +164,54 @@ export class SharedQuery<T> {
       !signal.aborted;
       await this.#refreshSignal.wait(Infinity, signal)
     ) {
-      const nextRunAt = this.#clock.now() + this.#options.minIntervalMs;
-      if (this.#needsValidation) await this.#validate(task);
-      if (this.#readSetIndex === undefined) await retryWithBackoff(task, () => this.#run());
-      await new Sleeper(this.#clock).wait(Math.max(0, nextRunAt - this.#clock.now()), signal);
+      if (this.#needsValidation) await retryWithBackoff(task, () => this.#validate());
+      let reason: SnapshotReason = this.#result === undefined ? "initial" : "commit";
+      await retryWithBackoff(task, async () => {
+        // Retries wait with the polls, so that queries on a failed store do not delay the others.
+        if (this.#readSetIndex === undefined) await this.#run(reason).finally(() => reason = "poll");
+      });
+      await new Sleeper(this.#clock).wait(Math.max(0, this.#nextRunAt - this.#clock.now()), signal);
     }
   }
 
-  async #validate(task: RetryTask): Promise<void> {
-    const [reads, maxCommitTs] = [this.#readSetIndex?.reads, this.#maxCommitTs];
-    if (reads === undefined) return;
+  async #validate(): Promise<void> {
+    const [reads, subscription] = [this.#readSetIndex?.reads, this.#subscription];
+    if (reads === undefined || subscription === undefined) return;
+    const { signal } = this.#abortController;
+    const permit = await subscription.acquireReadPermit("poll", signal);
+    if (permit === undefined) return;
+    const { maxCommitTs } = subscription;
     this.#needsValidation = false;
-    const ts = await retryWithBackoff(
-      task,
-      () => revalidate(reads, { client: this.#options.client, signal: task.signal }),
-    );
-    if (ts === undefined) this.#readSetIndex = undefined;
+    this.#nextRunAt = this.#clock.now() + this.#options.minIntervalMs;
+    const ts = await revalidate(reads, { client: this.#options.client, signal }).finally(permit.release);
+    if (ts === undefined) this.#invalidate();
     else if (ts < maxCommitTs) this.#requestValidation();
   }
 
-  async #run(): Promise<void> {
-    const maxCommitTs = this.#maxCommitTs;
+  /** The run and its timeout start when it has a permit, so that a long queue only delays it. */
+  async #run(reason: SnapshotReason): Promise<void> {
+    const subscription = this.#subscription;
+    const { signal } = this.#abortController;
+    const permit = await subscription?.acquireReadPermit(reason, signal);
+    if (subscription === undefined || permit === undefined) return;
+    const { maxCommitTs } = subscription;
     const { rows } = this.#bufferedChanges = { rows: [] as RowChange[], sizeBytes: 0 };
     this.#needsValidation = false;
-    const { value, ts, reads } = await runQuery(this.#options, this.#abortController.signal);
-    this.#bufferedChanges = undefined;
-    this.#readSetIndex = new ReadSetIndex(reads, ts);
-    this.#result = attachToJson({ value, ts });
-    for (const subscriber of this.#subscribers) subscriber.wake();
-    for (const row of rows) this.#onRow(row);
-    // With async commit or 1PC, a commitTs can be ahead of PD's TSO, so this snapshot may miss a commit that
-    // was already reported.
-    if (ts < maxCommitTs) this.#requestValidation();
+    this.#nextRunAt = this.#clock.now() + this.#options.minIntervalMs;
+    this.#listen();
+    try {
+      const { value, ts, reads } = await runQuery(this.#options, { signal, onIdle: permit.release });
+      const readSetIndex = new ReadSetIndex(reads, ts);
+      if (rows.some((row) => readSetIndex.isChangedBy(row))) this.#refreshSignal.wake();
+      else this.#readSetIndex = readSetIndex;
+      this.#result = attachToJson({ value, ts });
+      for (const subscriber of this.#subscribers) subscriber.wake();
+      if (ts < maxCommitTs) this.#requestValidation();
+    } finally {
+      permit.release();
+      this.#bufferedChanges = undefined;
+      this.#listen();
+    }
   }
 
   #end(error: unknown): void {

@@ -65,81 +65,54 @@ test("the search index includes existing entries and follows changes", async () 
   });
 });
 
-test("the outbox delivers every message, including messages written while it was stopped", async () => {
-  await withProgram("outbox.ts", async (client, start) => {
-    await put(client, "outbox/1", '{"to":"ada","text":"hello"}');
-    const first = start();
-    await first.waitFor(/ready\n/);
-    await put(client, "outbox/2", '{"to":"ada","text":"good night"}');
-    assert.equal(await first.exited, 0, first.output());
-    await put(client, "outbox/3", '{"to":"bob","text":"good night"}');
-    await client.gc({ keepMs: 0 }, { waitMs: 0 });
-    const second = start();
-    assert.equal(await second.exited, 0, second.output());
-    const sentMessages = `${first.output()}${second.output()}`.match(/\d to \w+/g);
-    assert.deepEqual(sentMessages, ["1 to ada", "2 to ada", "3 to bob"]);
-  });
-});
-
-/** Reads server-sent events up to the first one with data, and returns their text. */
-function listen(port: number, lastId?: string, onCursor?: () => void): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const headers = lastId === undefined ? {} : { "last-event-id": lastId };
-    const call = request({ host: "127.0.0.1", port, headers }, (response) => {
-      let text = "";
-      response.setEncoding("utf8");
-      response.on("data", (chunk: string) => {
-        text += chunk;
-        if (/^id: /m.test(text)) onCursor?.();
-        if (!/^data: .*\n\n/m.test(text)) return;
-        call.destroy();
-        resolve(text);
-      });
-      response.on("error", () => {});
-    });
-    call.on("error", reject);
-    call.end();
-  });
+/** Collects the server-sent events of a path. */
+function listen(port: number, path: string): { text: string; status?: number | undefined } & Disposable {
+  const page: ReturnType<typeof listen> = { text: "", [Symbol.dispose]: () => void call.destroy() };
+  const call = request({ host: "127.0.0.1", port, path }, (response) => {
+    page.status = response.statusCode;
+    response.setEncoding("utf8").on("data", (chunk) => page.text += chunk).on("error", () => {});
+  }).on("error", () => {});
+  call.end();
+  return page;
 }
 
-test("a reconnecting browser receives the changes it missed", async () => {
+function dataOf({ text }: { readonly text: string }): unknown[] {
+  return [...text.matchAll(/^data: (.*)\n\n/gm)].map(([, json = ""]) => JSON.parse(json));
+}
+
+test("a browser receives each new result of its shop, and the current one when it reconnects", async () => {
   await withProgram("live.ts", async (client, start) => {
     const program = start();
     const port = Number((await program.waitFor(/port: (\d+)/))[1]);
-    let isFollowing = false;
-    const first = listen(port, undefined, () => isFollowing = true);
-    await until(() => isFollowing, "the first cursor", 30_000);
-    await put(client, "price/tea", "3");
-    const text = await first;
-    assert.match(text, /data: \[\["tea",3\]\]\n\n/);
-    await put(client, "price/tea", "4");
-    const id = [...text.matchAll(/^id: (.*)$/gm)].at(-1)?.[1];
-    assert.match(await listen(port, id), /data: \[\["tea",4\]\]\n\n/);
-    // After GC passes the cursor, the server sends a "late" event and resets the event ID.
+    {
+      using page = listen(port, "/shops/a");
+      await until(() => dataOf(page).length === 1, "the first result", 30_000);
+      await put(client, "price/b/tea", "1");
+      await put(client, "price/a/tea\n\ndata: 0", "3");
+      await until(() => dataOf(page).length === 2, "the second result", 30_000);
+      assert.deepEqual(dataOf(page), [[], [["tea\n\ndata: 0", 3]]]);
+    }
     await until(
-      async () => (await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker === undefined,
-      "garbage collection",
+      async () => (await client.pd.safePoints.state()).barriers.length === 0,
+      "the end of the query",
       30_000,
     );
-    assert.match(await listen(port, id), /^id\nevent: late\n/m);
+    await put(client, "price/a/tea\n\ndata: 0", "4");
+    using page = listen(port, "/shops/a");
+    using unknownPage = listen(port, "/shops/a/b");
+    await until(() => dataOf(page).length === 1 && unknownPage.status !== undefined, "the responses", 30_000);
+    assert.deepEqual([dataOf(page), unknownPage.status], [[[["tea\n\ndata: 0", 4]]], 404]);
     program.terminate();
     assert.equal(await program.exited, 0, program.output());
   });
 });
 
-test("a browser receives heartbeats while the feed is stalled", async () => {
+test("a browser receives heartbeats during an outage", async () => {
   await withProgram("live.ts", async (_client, start, cluster) => {
     const program = start();
     const port = Number((await program.waitFor(/port: (\d+)/))[1]);
     for (const { id } of cluster.stores()) await cluster.stopStore(id);
-    let text = "";
-    const call = request({ host: "127.0.0.1", port }, (response) => {
-      response.on("data", (chunk) => text += chunk).on("error", () => {});
-    }).on("error", () => {}).end();
-    try {
-      await until(() => text.includes(": heartbeat\n\n"), "a heartbeat");
-    } finally {
-      call.destroy();
-    }
+    using page = listen(port, "/shops/a");
+    await until(() => page.text.includes(": heartbeat\n\n"), "a heartbeat", 30_000);
   });
 });

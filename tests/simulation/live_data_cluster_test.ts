@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The checkers of `live_data_test.ts` on the three-store cluster in TIKV_CLUSTER_DIR, while stores are
-// killed, leaders move and regions split and merge. TIKV_ROUNDS sets the number of rounds.
+// killed, leaders move and regions split and merge. TIKV_ROUNDS sets the number of rounds, and
+// TIKV_SUBSCRIBERS that of live queries and watches.
 
 import assert from "node:assert/strict";
 import { env } from "node:process";
@@ -47,7 +48,7 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
   await using reader = await connect(cluster.pdAddresses, { ...options, timeoutMs: 60_000 });
   const prefix = `live/${(await reader.snapshot()).ts}/`;
   const log = new LogWorkload(random, { prefix: `${prefix}x/`, isNaive: isControl });
-  const queries = new LiveWorkload(random, prefix);
+  const queries = new LiveWorkload(random, prefix, Number(env.TIKV_SUBSCRIBERS ?? 7));
   for (const key of ["h", "x/m"]) await split(prefix + key);
   const stop = new AbortController();
   const readersDone = Promise.all([

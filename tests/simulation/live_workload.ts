@@ -26,7 +26,8 @@ export class LiveWorkload {
   readonly #scores;
   readonly #subscribers: Subscriber[];
 
-  constructor(random: SeededRandom, prefix = "") {
+  /** @param count the number of subscribers, which take turns at seven kinds of query */
+  constructor(random: SeededRandom, prefix = "", count = 7) {
     this.#random = random;
     this.#prefix = prefix;
     const scores = this.#scores = defineCollection({
@@ -53,11 +54,11 @@ export class LiveWorkload {
       watch: async (reader) =>
         (await text(reader).scan(letters).toArray()).map(({ key, value }) => `${key}=${value}`),
     };
-    this.#subscribers = Object.entries(callbacks).map(([name, callback]) => ({
-      name,
-      callback,
-      results: [],
-    }));
+    const kinds = Object.entries(callbacks);
+    this.#subscribers = Array.from({ length: count }, (_, index) => {
+      const [name, callback] = kinds[index % kinds.length] as [string, Callback];
+      return { name, callback, results: [] };
+    });
   }
 
   get resultCount(): number {
@@ -84,9 +85,10 @@ export class LiveWorkload {
   async subscribe(client: Client, signal: AbortSignal, { losesDeletes = false } = {}): Promise<void> {
     const prefix = this.#prefix;
     const source = losesDeletes ? withoutDeletes(client) : client;
-    await Promise.all(this.#subscribers.map(async ({ name, callback, results }) => {
+    await Promise.all(this.#subscribers.map(async ({ name, callback, results }, index) => {
       if (name !== "watch") {
-        const range = { start: `${prefix}a`, end: `${prefix}q` };
+        // Some queries share a feed, and the others overlap with it.
+        const range = { start: `${prefix}a`, end: `${prefix}q${index % 10 === 9 ? index : ""}` };
         for await (const result of live(source, range, callback, { signal })) results.push(result);
       }
       for await (
@@ -110,8 +112,13 @@ export class LiveWorkload {
     for (let waitMs = 50; rest.length > 0 && waitMs < timeoutMs; waitMs *= 2) {
       await sleep(waitMs);
       const snapshot = await client.snapshot();
-      const current = await Promise.all(rest.map(({ callback }) => callback(snapshot)));
-      rest = rest.filter(({ results }, index) => !isDeepStrictEqual(results.at(-1)?.value, current[index]));
+      const current = new Map<Callback, unknown>();
+      await Promise.all([...new Set(rest.map(({ callback }) => callback))].map(async (callback) => {
+        current.set(callback, await callback(snapshot));
+      }));
+      rest = rest.filter(({ results, callback }) =>
+        results.length === 0 || !isDeepStrictEqual(results.at(-1)?.value, current.get(callback))
+      );
     }
     return rest.map(({ name }) => `stale ${name}`);
   }
@@ -119,13 +126,14 @@ export class LiveWorkload {
   /** Compares every result with a snapshot at its timestamp. */
   async findMismatches(client: Client): Promise<string[]> {
     const anomalies: string[] = [];
+    const expected = new Map<string, Promise<unknown>>();
     await Promise.all(this.#subscribers.map(async ({ name, callback, results }) => {
       let lastTs = 0n;
       for (const { ts, value } of [...results]) {
         if (ts <= lastTs) anomalies.push(`misordered ${name} at ${ts}`);
-        if (!isDeepStrictEqual(value, await callback(await client.snapshot({ ts })))) {
-          anomalies.push(`wrong ${name} at ${ts}`);
-        }
+        const id = `${name} at ${ts}`;
+        if (!expected.has(id)) expected.set(id, client.snapshot({ ts }).then(callback));
+        if (!isDeepStrictEqual(value, await expected.get(id))) anomalies.push(`wrong ${id}`);
         lastTs = ts;
       }
     }));
@@ -136,14 +144,13 @@ export class LiveWorkload {
 function withoutDeletes(client: Client): Client {
   const internals = getInternals(client);
   const feeds = async (): Promise<FeedOpener> => {
-    const { startReader } = await internals.feeds?.() as FeedOpener;
+    const opener = await internals.feeds?.() as FeedOpener;
     return {
-      startReader: (ranges, options, closeSignal) =>
-        startReader(
-          ranges,
-          { ...options, onCommit: (row) => row.value && options.onCommit?.(row) },
-          closeSignal,
-        ),
+      ...opener,
+      subscribe: (ranges, { listener, ...options }, startSignal) => {
+        const onCommit: typeof listener.onCommit = (row) => row.value && listener.onCommit(row);
+        return opener.subscribe(ranges, { ...options, listener: { ...listener, onCommit } }, startSignal);
+      },
     };
   };
   return { transaction: client.transaction.bind(client), [INTERNALS]: { ...internals, feeds } } as never;

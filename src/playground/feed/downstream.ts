@@ -91,6 +91,7 @@ export class Conn {
   /** Whether a region may be subscribed under several request IDs (`stream-multiplexing`). */
   readonly isMultiplexed: boolean;
   #downstreams = new Map<string, Downstream>();
+  readonly #byRegion = new Map<bigint, Set<Downstream>>();
   #version: CdcVersion | undefined;
 
   constructor(stream: ResponseStream<ChangeDataEvent>, isMultiplexed: boolean) {
@@ -117,12 +118,17 @@ export class Conn {
     return [...this.#downstreams.values()];
   }
 
+  ofRegion(regionId: bigint): Downstream[] {
+    return [...this.#byRegion.get(regionId) ?? []];
+  }
+
   /** Adds a downstream; returns false if one exists for this region and request ID. */
   add(downstream: Downstream): boolean {
     const { requestId, regionId } = downstream.options;
     const id = `${requestId}/${regionId}`;
     if (this.#downstreams.has(id)) return false;
     this.#downstreams.set(id, downstream);
+    this.#byRegion.set(regionId, (this.#byRegion.get(regionId) ?? new Set<Downstream>()).add(downstream));
     return true;
   }
 
@@ -130,6 +136,8 @@ export class Conn {
     const { requestId, regionId } = downstream.options;
     const id = `${requestId}/${regionId}`;
     if (this.#downstreams.get(id) === downstream) this.#downstreams.delete(id);
+    const ofRegion = this.#byRegion.get(regionId);
+    if (ofRegion?.delete(downstream) === true && ofRegion.size === 0) this.#byRegion.delete(regionId);
   }
 
   send(events: readonly EventInit[]): void {

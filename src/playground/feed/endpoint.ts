@@ -178,9 +178,9 @@ class CdcEndpoint {
   }
 
   #deregister(connection: Conn, { requestId, regionId }: ChangeDataRequest): void {
-    for (const downstream of connection.all()) {
+    for (const downstream of regionId === 0n ? connection.all() : connection.ofRegion(regionId)) {
       const { options } = downstream;
-      if (options.requestId !== requestId || (regionId !== 0n && options.regionId !== regionId)) continue;
+      if (options.requestId !== requestId) continue;
       this.#closeDownstream(connection, downstream, regionNotFound(options.regionId));
     }
   }
@@ -284,8 +284,7 @@ class CdcEndpoint {
 
   #downstreamsOf(regionId: bigint): { connection: Conn; downstream: Downstream }[] {
     return [...this.#connections].flatMap((connection) =>
-      connection.all().filter(({ options }) => options.regionId === regionId)
-        .map((downstream) => ({ connection, downstream }))
+      connection.ofRegion(regionId).map((downstream) => ({ connection, downstream }))
     );
   }
 
@@ -313,7 +312,9 @@ class CdcEndpoint {
         const resolved = this.#trackers.get(regionId)?.resolve(range, currentTs) ?? currentTs;
         if (resolved > downstream.resolvedTs) downstream.resolvedTs = resolved;
         const group = connection.isMultiplexed ? requestId : 0n;
-        downstreamsByRequest.set(group, [...downstreamsByRequest.get(group) ?? [], downstream]);
+        const downstreams = downstreamsByRequest.get(group) ?? [];
+        downstreams.push(downstream);
+        downstreamsByRequest.set(group, downstreams);
       }
       for (const [requestId, downstreams] of downstreamsByRequest) {
         this.#emitResolvedTs(connection, requestId, downstreams);

@@ -90,11 +90,13 @@ test("live: a top-N index query in a keyspace ignores changes to records outside
       (await scores.in(reader).byPoints.scan({}, { reverse: true, limit: 1 }).toArray())[0]?.key;
     await put("ada", 5);
     const collected = collect(live(client, [{ prefix: "score/" }, { prefix: "index/score/" }], top));
+    const ofCollection = collect(live(client, scores, top));
     const withoutIndex = collect(live(client, { prefix: "score/" }, top));
     await put("bob", 1);
     await put("bob", 2);
     await put("bob", 9);
     assert.deepEqual(collected, { values: ["ada", "bob"] });
+    assert.deepEqual(ofCollection, collected);
     assert.match(String(withoutIndex.error), /^RangeError.*outside the range.*index prefix/);
   }));
 
@@ -238,14 +240,31 @@ test("live: while the feed is stalled, a query polls its read set and reruns the
     assert.deepEqual(collected, { values: [[], ["a"]] });
   }));
 
-test("live: invalid arguments throw synchronously, and an unsupported range fails the first read", () =>
-  inVirtualTime({}, async ({ client }) => {
+test("live: invalid arguments throw synchronously, and an unsupported client fails the first read", () =>
+  inVirtualTime({}, async ({ client, open }) => {
     assert.throws(() => live({} as never, RANGE, () => 1), TypeError);
     assert.throws(() => live(client, "k/" as never, () => 1), TypeError);
     assert.throws(() => live(client, [], () => 1), RangeError);
     assert.throws(() => live(client, RANGE, undefined as never), TypeError);
     assert.throws(() => live(client, RANGE, () => 1, { minIntervalMs: -1 }), RangeError);
-    await assert.rejects(live(client, {}, () => 1)[Symbol.asyncIterator]().next(), { kind: "unsupported" });
+    const query = live(await open({ dataMode: "mixed" }), RANGE, () => 1);
+    await assert.rejects(query[Symbol.asyncIterator]().next(), { kind: "unsupported" });
+  }));
+
+test('live: in API version 1, a range with keys that start with "r" is polled, with one warning', () =>
+  inVirtualTime({}, async ({ client, cluster, warnings, sleep }) => {
+    const queries = [{ prefix: "room/" }, {}].map((range) =>
+      collect(live(client, range, (reader) => reader.count({ prefix: "room/" })))
+    );
+    await sleep(100);
+    await client.transaction((txn) => txn.put("room/1", "1"));
+    await sleep(3_000);
+    assert.deepEqual(queries, [{ values: [0, 1] }, { values: [0, 1] }]);
+    assert.deepEqual([warnings.length, cluster.calls.get("EventFeedV2")], [1, 0]);
+    assert.match(warnings.join(), /polls once a second/);
+    await client.close();
+    await sleep(1);
+    assert.deepEqual(queries.map(({ error }) => (error as { kind: string }).kind), ["closed", "closed"]);
   }));
 
 test("live: a query keeps updating after a flashback of its range and a long idle period", () =>
