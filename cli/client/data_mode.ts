@@ -39,10 +39,8 @@ export async function checkDataMode(args: CommandLine, access: DataAccess): Prom
   if (!isApiV1(options)) return;
   const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
   if (args.values["allow-mixed"] === true && !isDestructive) return;
-  // For ordinary writes the check is best effort, so that an unavailable region elsewhere cannot fail the
-  // write.
-  const isRequired = isDestructive || access.action === "subscribe";
-  const timeoutMs = isRequired
+  // Otherwise the check is best effort, so that an unavailable region elsewhere cannot fail the command.
+  const timeoutMs = isDestructive
     ? options.timeoutMs
     : Math.min(getNumberOption(args, "timeout-ms") ?? Infinity, PROBE_TIMEOUT_MS);
   const client = await connect(getPdAddresses(args), { ...options, dataMode: "raw", timeoutMs });
@@ -51,8 +49,10 @@ export async function checkDataMode(args: CommandLine, access: DataAccess): Prom
   } catch (error) {
     // The stores have another API version; the command's own request will report that.
     if (isModeUnsupported(error)) return;
-    if (isRequired || !TikvError.is(error)) throw error;
-    warn(`could not check for data of the other mode: ${error.message}`);
+    if (!TikvError.is(error)) throw error;
+    if (!isDestructive) return warn(`${CHECK_FAILED_MESSAGE}: ${error.message}`);
+    console.error(`tikv: nothing is changed: ${CHECK_FAILED_MESSAGE}`);
+    throw error;
   } finally {
     await client.close();
   }
@@ -117,8 +117,10 @@ async function checkAccess(client: Client, args: CommandLine, access: DataAccess
   switch (access.action) {
     case "subscribe":
     case "txn-write": {
-      const sampleSize = access.action === "subscribe" ? THOROUGH_SAMPLE : QUICK_SAMPLE;
-      const key = await probe.sampleRawKey({ ...sampleSize, start: toRange(access.range ?? {}).start });
+      const { start } = toRange(access.range ?? {});
+      const key = access.action === "subscribe"
+        ? await probe.sampleAvailableRawKey({ ...THOROUGH_SAMPLE, start })
+        : await probe.sampleRawKey({ ...QUICK_SAMPLE, start });
       if (key === undefined) return;
       const rawDataMessage = `this API V1 cluster has raw data, such as the key ${
         quoteForMessage(formatBytes(key, "typed"))
@@ -280,6 +282,7 @@ const UNSUPPORTED_MODE_KINDS: ReadonlySet<TikvError["kind"]> = new Set([
 ]);
 const RAW_SAMPLE_SIZE = 64;
 
+const CHECK_FAILED_MESSAGE = "could not check for data of the other mode";
 const MIXED_MODE_WARNING = "the modes can corrupt each other (--allow-mixed skips this check)";
 /** The type bytes that start the write and lock records of transactions. */
 const RECORD_TYPES: ReadonlyMap<string, string> = new Map([["write", "PDLR"], ["lock", "PDLSH"]]);

@@ -45,11 +45,28 @@ export class DataProbe {
   /** Returns a raw key, if the sample has one. */
   async sampleRawKey(sample: SampleOptions): Promise<Uint8Array | undefined> {
     for await (const { range } of this.#sampleRanges(sample)) {
-      const key = await findRawKey(this.#client.raw, range, sample.pages) ??
-        await this.#rawKeyInTxnCfs(range);
+      const key = await this.#rawKeyIn(range, sample.pages);
       if (key !== undefined) return key;
     }
     return undefined;
+  }
+
+  /**
+   * Like {@linkcode sampleRawKey}, but an unavailable region does not hide the others: its error is thrown
+   * only if none of them has a raw key.
+   */
+  async sampleAvailableRawKey(sample: SampleOptions): Promise<Uint8Array | undefined> {
+    try {
+      return await this.sampleRawKey(sample);
+    } catch (error) {
+      const regions = (await Array.fromAsync(this.#sampleRanges(sample))).flatMap(({ regions }) => regions);
+      // Concurrently, so that all unavailable regions together cost one timeout.
+      const results = await Promise.allSettled(
+        regions.map(({ start, end }) => this.#rawKeyIn({ start, end }, QUICK_SAMPLE.pages)),
+      );
+      for (const result of results) if (result.status === "fulfilled" && result.value) return result.value;
+      throw error;
+    }
   }
 
   /** Whether the sample has a committed key or a lock. */
@@ -75,6 +92,10 @@ export class DataProbe {
       if (keys.some((key) => isMvccKey(key, columnFamily))) return true;
     }
     return false;
+  }
+
+  async #rawKeyIn(range: KeyRange, pages: number): Promise<Uint8Array | undefined> {
+    return await findRawKey(this.#client.raw, range, pages) ?? await this.#rawKeyInTxnCfs(range);
   }
 
   /** Returns a raw key from the write or lock column family, if the first key of either is raw. */

@@ -4,6 +4,7 @@
 
 import { TikvError } from "../../../mod.ts";
 import { isUnimplemented } from "../../../src/pd/errors.ts";
+import { isRegionError } from "../../../src/region/failure/region_error.ts";
 import { codeOf } from "../../../src/rpc/http2/connection_lost.ts";
 
 /** The failed step and the connection settings. */
@@ -25,6 +26,7 @@ interface ErrorContext extends CheckContext {
   readonly code: string;
   /** The server returned gRPC UNIMPLEMENTED. */
   readonly isUnknownService: boolean;
+  readonly isFlashback: boolean;
   /** The backoff reasons of the failed call. */
   readonly backoffReasons: readonly string[];
 }
@@ -35,6 +37,7 @@ export function findHint(error: unknown, context: CheckContext): string | undefi
     kind: TikvError.is(error) ? error.kind : undefined,
     code: codeOf(error) ?? "",
     isUnknownService: hasCause(error, isUnimplemented),
+    isFlashback: hasCause(error, (cause) => isRegionError(cause, "FlashbackInProgress")),
     backoffReasons: TikvError.is(error) ? (error.context.waits ?? []).map(({ reason }) => reason) : [],
   };
   return HINT_RULES.find(({ matches }) => matches(errorContext))?.hint;
@@ -114,6 +117,11 @@ const HINT_RULES: readonly {
   {
     matches: ({ kind }) => kind === "unsupported",
     hint: "does --api-version fit storage.api-version of the stores (v1, v1ttl, v2)?",
+  },
+  {
+    matches: ({ isFlashback }) => isFlashback,
+    hint:
+      "a flashback has closed this region: wait for it, resume it with its cursor, or call ranges.cancelFlashback()",
   },
   {
     matches: ({ kind, hasEarlierFailures }) => hasEarlierFailures && UNAVAILABLE_KINDS.has(kind),

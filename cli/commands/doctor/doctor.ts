@@ -43,6 +43,7 @@ interface Finding {
 
 const BOUNDARIES_CHECK = "region boundaries";
 const DATA_MODE_CHECK = "data mode";
+const MAX_CLOCK_SKEW_MS = 60_000;
 const PROBE_KEY = "tikv-doctor/probe";
 
 /** Runs all checks and returns whether they passed. */
@@ -137,7 +138,20 @@ class Diagnosis {
       }
     });
     await this.#runCheck("timestamp", async () => {
-      this.#addFinding({ what: "timestamp", says: String(await pd.timestamp()), isGood: true });
+      const [sentMs, ts, receivedMs] = [Date.now(), await pd.timestamp(), Date.now()];
+      this.#addFinding({ what: "timestamp", says: String(ts), isGood: true });
+      const [aheadMs, behindMs] = [physicalMsOf(ts) - receivedMs, sentMs - physicalMsOf(ts)];
+      if (Math.max(aheadMs, behindMs) <= MAX_CLOCK_SKEW_MS) return;
+      this.#addFinding({
+        what: "PD's clock",
+        says: formatTime(ts),
+        answer: `${formatDuration(Math.max(aheadMs, behindMs))} ${
+          aheadMs > 0 ? "ahead of" : "behind"
+        } this host`,
+        isGood: true,
+        advice:
+          "GC, expiry and restores to a time follow PD's clock: check the clocks of PD and of this host",
+      });
     });
     await this.#runCheck("stores", async () => {
       const stores = (await pd.stores()).filter(({ state }) => state !== "tombstone");
