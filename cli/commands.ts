@@ -23,6 +23,7 @@ const SCAN_OPTIONS = {
   "reverse": "Descending key order",
 } as const;
 const ALLOW_MIXED_OPTION = { "allow-mixed": "Skip the check for data of the other mode (API V1)" } as const;
+const HISTORY_OPTION = { "history ID": "Which history to use, if a copy has several" } as const;
 const KV_PREFIX_OPTION = { "prefix KEY": "Key prefix of the KV database (default: kv/)" } as const;
 
 const COMMAND_DEFINITIONS = {
@@ -168,17 +169,23 @@ const COMMAND_DEFINITIONS = {
     isWrite: true,
   },
   "backup list": {
-    summary: "Show the restorable windows and the gaps of a backup",
+    summary: "Show the histories, restorable windows and gaps of a backup",
     operands: "DIR",
-    options: { "json": "Print JSON, with every file" },
+    options: { ...HISTORY_OPTION, "json": "Print JSON, with every file" },
     examples: ["backup list orders.backup"],
     isOffline: true,
   },
   "backup status": {
     summary: "Show the lag of a backup in seconds",
-    details: "Exits with 1 if nothing is restorable, a needed file is missing, or the lag exceeds --max-lag.",
+    details:
+      "Exits with 1 if nothing is restorable, a needed file is missing, the lag exceeds --max-lag, the log has a recent gap, the checkpoint is in the future, or the directory has several histories.",
     operands: "DIR",
-    options: { "max-lag DURATION": "The largest acceptable lag (default: any)", "json": "Print JSON" },
+    options: {
+      "max-lag DURATION": "The largest acceptable lag (default: any)",
+      "gap-alarm DURATION": "Fail this long after a gap (default: 1d; at most 7d after retention)",
+      ...HISTORY_OPTION,
+      "json": "Print JSON",
+    },
     examples: ["backup status orders.backup --max-lag 5m"],
     isOffline: true,
   },
@@ -187,6 +194,7 @@ const COMMAND_DEFINITIONS = {
     operands: "DIR",
     options: {
       "retain DURATION": "DELETE files that are not needed to restore this far back (required)",
+      "dry-run": "Show what would be deleted",
       "json": "Print JSON",
     },
     examples: ["backup prune orders.backup --retain 7d"],
@@ -196,22 +204,27 @@ const COMMAND_DEFINITIONS = {
   "backup rebuild": {
     summary: "Rewrite the manifest of a stopped backup from its files",
     operands: "DIR",
-    options: { "json": "Print JSON" },
+    options: {
+      "history ID": "Keep this history, and move the files of others to DIR/set-aside",
+      "json": "Print JSON",
+    },
     examples: ["backup rebuild orders.backup"],
     isOffline: true,
     isWrite: true,
   },
   "backup verify": {
     summary: "Check the files of a backup offline",
-    details: "Exits with 1 on a missing or damaged file, or a gap that no snapshot has closed.",
+    details:
+      "Exits with 1 on a missing or damaged file, a gap that no snapshot has closed, or several histories.",
     operands: "DIR",
-    options: { "json": "Print JSON" },
+    options: { ...HISTORY_OPTION, "json": "Print JSON" },
     examples: ["backup verify orders.backup"],
     isOffline: true,
   },
   "restore": {
     summary: "Restore a backup to a point in time and verify it",
-    details: "Restores the whole backup unless a range selects part of it. The target range must be empty.",
+    details:
+      "Restores the whole backup unless a range selects part of it. The target range must be empty. A time can include commits of the next 50 ms or so; a timestamp is exact.",
     operands: "DIR",
     options: {
       "until TIME": "ISO 8601 time with zone, age such as 10m, timestamp, or latest (required)",
@@ -222,6 +235,8 @@ const COMMAND_DEFINITIONS = {
       "ignore-gaps": "Restore a time in a gap from the incomplete log; the result may be WRONG",
       "skip-damaged": "Start from an older snapshot if the newest is missing or damaged",
       "replace": "OVERWRITE and DELETE keys of the target range until it equals the backup",
+      "allow-empty": "Let --replace DELETE the whole target range if there is nothing to restore",
+      ...HISTORY_OPTION,
       ...ALLOW_MIXED_OPTION,
     },
     examples: [

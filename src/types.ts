@@ -9,7 +9,10 @@ export type RegionId = bigint;
 /** Identifier of a store. */
 export type StoreId = bigint;
 
-/** Composes a {@linkcode Timestamp} from Unix milliseconds, rounded down, and a logical counter. */
+/**
+ * Composes a {@linkcode Timestamp} from Unix milliseconds, rounded down, and a logical counter. PD's clock
+ * advances in steps of 50 ms, so a snapshot or flashback at a wall-clock time can include slightly later commits.
+ */
 export function timestampOf(physicalMs: number | bigint, logical: number | bigint = 0n): Timestamp {
   return ((toBigInt("physicalMs", physicalMs) << 18n) + toBigInt("logical", logical)) as Timestamp;
 }

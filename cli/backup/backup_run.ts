@@ -1,6 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// One run of `tikv backup`: appends the change feed to the log, and runs snapshots and retention
-// concurrently.
+// One run of `tikv backup`. The main task appends the change feed to the log. At each checkpoint it may start
+// the one background task: a snapshot (snapshot_taker.ts) or retention. A failure of either aborts both.
+//
+//   preparing -> catching up -> following -> stopped
+//
+// - preparing: reconciles the directory with PD (source_monitor.ts), frees space and verifies the files that
+//   the log continues. The log is closed, and a failure leaves the GC barrier as it was.
+// - catching up: the log is behind the start of the run. An extra barrier holds back GC since `preparing`.
+// - following: only progress renews the barrier. With `--once`, the run ends when no snapshot is needed.
+//
+// Invariants:
+// - PD is synced before a checkpoint or a snapshot becomes durable, so a gap is recorded before the data in it.
+// - A log segment ends at each snapshot timestamp, which is chosen while the log stands still.
+// - The barrier is never past the checkpoint, nor past a snapshot that is being scanned.
 
 import { setTimeout as delay } from "node:timers/promises";
 import { type Client, physicalMsOf, TikvError, type Timestamp } from "../../mod.ts";
@@ -19,12 +31,12 @@ import type { BackupDirectory } from "./directory.ts";
 import { checkFileSizes, verifyFiles } from "./files.ts";
 import { gapsAfter, mergeGapRecords } from "./gaps.ts";
 import { BackupLogWriter } from "./log_writer.ts";
-import type { Gap } from "./manifest.ts";
 import { findOmissions, formatOmission } from "./omissions.ts";
 import { Retention } from "./retention.ts";
-import { withRetry } from "./retrying.ts";
-import { checkSnapshot, SnapshotWriter } from "./snapshot_writer.ts";
+import { STALL_TIMEOUT_MS, withRetry } from "./retrying.ts";
+import { SnapshotTaker } from "./snapshot_taker.ts";
 import { SourceMonitor } from "./source_monitor.ts";
+import { describeSpillError } from "./spill_error.ts";
 import { allFilesOfChain, findChain, latestTs } from "./windows.ts";
 import { plural } from "../terminal/output.ts";
 
@@ -36,6 +48,8 @@ export interface RunSettings {
   /** The TTL of the GC barrier; below a second, the barrier is released on exit. */
   readonly barrierTtlMs: number;
 }
+
+type RunState = "preparing" | "catching up" | "following" | "stopped";
 
 /** Opens the change feed of a range. Throws if the feed does not support the range. */
 export async function openFeed(
@@ -56,6 +70,7 @@ export class BackupRun {
   readonly #log: BackupLogWriter;
   readonly #barrier: BackupBarrier;
   readonly #sourceMonitor: SourceMonitor;
+  readonly #snapshots: SnapshotTaker;
   readonly #retention: Retention;
   readonly #status = new StatusLine();
   /** Aborted when the log writer or the background task fails. */
@@ -63,11 +78,9 @@ export class BackupRun {
   readonly #signal: AbortSignal;
   /** The background task: a snapshot or retention. */
   #task: Promise<void> | undefined;
-  #isSnapshotRequested: boolean;
-  /** The scan of the pending snapshot is complete, so its timestamp no longer needs GC protection. */
-  #isSnapshotScanned = false;
-  /** With `--once`: the run is complete when the log reaches this timestamp and no snapshot is needed. */
-  #targetTs: Timestamp | undefined;
+  #state: RunState = "preparing";
+  /** The log has caught up when it reaches this timestamp. */
+  #targetTs = 0n;
   #barrierTs = 0n;
   #stallTimer: ReturnType<typeof setTimeout> | undefined;
   #changeCount = 0;
@@ -85,52 +98,87 @@ export class BackupRun {
     this.#backup = backup;
     this.#settings = settings;
     this.#signal = AbortSignal.any([signal, this.#abortController.signal]);
-    this.#isSnapshotRequested = settings.isSnapshotRequested;
     this.#log = new BackupLogWriter(backup);
     this.#barrier = new BackupBarrier(client, {
       name: backup.manifest.barrier,
       barrierTtlMs: settings.barrierTtlMs,
     });
     this.#sourceMonitor = new SourceMonitor(client, { backup, barrierTtlMs: this.#barrier.ttlMs });
+    this.#snapshots = new SnapshotTaker({
+      ...{ client, backup, signal: this.#signal, sourceMonitor: this.#sourceMonitor },
+      maxPartDurationMs: Math.min(this.#barrier.ttlMs / 3, MAX_PART_DURATION_MS),
+      onProgress: () => this.#recordProgress(),
+      onScanned: () => this.#checkOmissions(),
+      onCompared: () => this.#resetStallTimer(),
+    });
+    this.#snapshots.isRequested = settings.isSnapshotRequested;
     this.#retention = new Retention(backup, settings.retentionMs);
   }
 
   async run(): Promise<void> {
-    let hasLog = false;
     try {
       this.#resetStallTimer();
       await this.#prepare();
-      await this.#openLog();
-      hasLog = true;
+      this.#state = "catching up";
       await this.#runFeed();
       await this.#checkOmissions();
       await this.#log.rotate();
-      await this.#retention.apply(this.#signal);
+      await this.#retention.apply(this.#backup, this.#signal);
     } catch (error) {
       this.#abortController.abort(error);
       await this.#task;
+      const hasLog = this.#state !== "preparing";
       // If sealing fails, the next run seals the tail. Still save the manifest: its checkpoint lets that run
       // detect a truncated tail.
       if (hasLog) await this.#log.rotate().catch(() => this.#backup.save()).catch(() => {});
-      const resumeHint = await this.#shutDown(hasLog);
+      const resumeHint = await this.#stop();
       const { reason } = this.#signal;
       if (reason instanceof InterruptedError) {
         throw new InterruptedError(`stopped: ${resumeHint}`, reason.exitCode);
       }
-      if (hasLog) console.error(`tikv: the backup failed: ${resumeHint}`);
+      const isCollected = TikvError.is(reason) && reason.kind === "snapshot-too-old";
+      if (hasLog) console.error(`tikv: the backup failed: ${isCollected ? GC_GAP_HINT : resumeHint}`);
       throw reason;
     }
-    console.error(`(${await this.#shutDown(true)})`);
+    console.error(`(${await this.#stop()})`);
   }
 
-  /** Frees disk space, and verifies the latest snapshot and the logs after it. */
   async #prepare(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     // Discard an interrupted snapshot: it may predate the problem that --snapshot is meant to fix.
-    if (this.#isSnapshotRequested) backup.set({ pendingTs: undefined });
+    if (this.#snapshots.isRequested) backup.set({ pendingTs: undefined });
     await backup.recover();
-    await this.#retention.apply(signal);
+    // In a copy that lacks the logs before its last snapshot, the history continues from that snapshot.
+    const { snapshots, checkpointTs } = backup.manifest;
+    const { ts = checkpointTs, previous } = snapshots.at(-1) ?? {};
+    if (ts > checkpointTs && previous !== "") await this.#log.rotate(ts);
+    const nowTs = await this.#currentTs();
+    const isPast = backup.manifest.checkpointTs <= nowTs;
+    // A snapshot in the future was started before the cluster was put back to an earlier state.
+    if ((backup.manifest.pendingTs ?? 0n) > nowTs) backup.set({ pendingTs: undefined });
+    // Hold back GC first, because reading the files can take long.
+    const isHeld = isPast && await this.#holdCheckpoint();
+    await this.#retention.apply(backup, signal);
+    await this.#verifyLatestChain();
+    await this.#sourceMonitor.start(signal);
+    if (!isPast) await this.#waitForClock();
+    if (isHeld || await this.#holdCheckpoint()) await this.#log.rotate();
+    else await this.#restartLog();
+    this.#barrierTs = this.#oldestNeededTs;
+  }
+
+  /** Returns false if there is no checkpoint, or GC has passed it. */
+  async #holdCheckpoint(): Promise<boolean> {
+    const { checkpointTs } = this.#backup.manifest;
+    for (const ts of new Set([this.#oldestNeededTs, checkpointTs])) {
+      if (ts > 0n && await this.#barrier.startCatchUp(ts)) return true;
+    }
+    return false;
+  }
+
+  async #verifyLatestChain(): Promise<void> {
     if (this.#needsSnapshot) return;
+    const [backup, signal] = [this.#backup, this.#signal];
     const chain = findChain(backup.manifest, latestTs(backup.manifest));
     const corruptions = chain === undefined
       ? [{ message: "The log has a gap after the latest snapshot" }]
@@ -140,27 +188,34 @@ export class BackupRun {
     throw new InputError([...corruptions.map(({ message }) => message), hint].join("\n"));
   }
 
-  /**
-   * Resumes the log at its checkpoint. If there is no checkpoint or GC has passed it, starts the log at the
-   * current timestamp.
-   */
-  async #openLog(): Promise<void> {
+  /** A cluster that was put back to an earlier state can issue timestamps that the log has already passed. */
+  async #waitForClock(): Promise<void> {
+    const { checkpointTs } = this.#backup.manifest;
+    for (let nowTs; (nowTs = await this.#currentTs()) <= checkpointTs; await delay(CHECKPOINT_MS)) {
+      const behindMs = physicalMsOf(checkpointTs) - physicalMsOf(nowTs);
+      if (behindMs <= MAX_CLOCK_WAIT_MS) continue;
+      throw new InputError(
+        `PD's clock is ${formatDuration(behindMs)} behind the end of the log at ${
+          formatTime(checkpointTs)
+        }, ` +
+          "so new commits cannot be appended: start a backup in another directory",
+      );
+    }
+  }
+
+  /** Starts the log at the current timestamp, with a snapshot. */
+  async #restartLog(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     const { checkpointTs: fromTs, snapshots } = backup.manifest;
-    await this.#sourceMonitor.sync(fromTs, signal);
-    if (fromTs > 0n && await this.#isReadable(fromTs)) {
-      await this.#log.rotate();
-      this.#barrierTs = this.#oldestNeededTs;
-      return;
-    }
     if (snapshots.length > 0 && !this.#settings.isSnapshotRequested) {
       throw new InputError(
         `GC has passed the end of the log at ${formatTime(fromTs)}, so later changes cannot be backed up: ` +
-          "pass --snapshot to continue after a gap",
+          GC_GAP_HINT,
       );
     }
     const ts = await this.#currentTs();
-    await this.#barrier.advance(this.#barrierTs = ts);
+    await this.#barrier.advance(ts);
+    await this.#barrier.startCatchUp(ts);
     await this.#sourceMonitor.sync(ts, signal);
     if (snapshots.length > 0) await this.#sourceMonitor.record({ cause: "gc", fromTs, toTs: ts }, signal);
     backup.set({ pendingTs: ts });
@@ -168,39 +223,35 @@ export class BackupRun {
     await this.#sourceMonitor.sync(ts, signal);
   }
 
-  async #isReadable(ts: Timestamp): Promise<boolean> {
-    try {
-      await (await this.#client.acquireGcBarrier({ ts, ttlMs: 10_000 }))[Symbol.asyncDispose]();
-      return true;
-    } catch (error) {
-      if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
-      return false;
-    }
-  }
-
   async #runFeed(): Promise<void> {
-    const { omitted, range } = this.#backup.manifest;
+    const { directory, manifest: { omitted, range } } = this.#backup;
     for (const kind of omitted) warn(formatOmission(kind, { range, action: "backed up" }));
-    if (this.#settings.isOnce) this.#targetTs = await this.#currentTs();
-    for (;;) {
+    this.#targetTs = await this.#currentTs();
+    for (let spillPath = spillDirectory() ?? directory;;) {
       await this.#scheduleTask();
-      const reader = await openFeed(this.#client, range, {
-        since: this.#backup.manifest.checkpointTs,
-        signal: this.#signal,
-        splitsTransactions: true,
-        hasExternalBarrier: true,
-        maxBufferedBytes: MAX_BUFFERED_BYTES,
-        spillDirectory: spillDirectory() ?? this.#backup.directory,
-      });
+      let reader: ChangeReader | undefined;
       try {
+        reader = await openFeed(this.#client, range, {
+          since: this.#backup.manifest.checkpointTs,
+          signal: this.#signal,
+          splitsTransactions: true,
+          hasExternalBarrier: true,
+          maxBufferedBytes: MAX_BUFFERED_BYTES,
+          spillDirectory: spillPath,
+        });
         return await this.#consumeFeed(reader);
       } catch (error) {
-        if (!(error instanceof OutOfOrderError)) throw error;
-        const detail = `commit timestamp ${error.commitTs}`;
-        await this.#recordGap({ cause: "late-commit", fromTs: error.commitTs - 1n as Timestamp, detail });
-        await this.#log.rotate();
+        const spillFailure = spillPath === directory ? undefined : describeSpillError(error);
+        if (spillFailure !== undefined) {
+          warn(`${spillFailure}; using the backup directory instead`);
+          spillPath = directory;
+        } else if (error instanceof OutOfOrderError) {
+          const [fromTs, detail] = [error.commitTs - 1n as Timestamp, `commit timestamp ${error.commitTs}`];
+          await this.#sourceMonitor.recordUntilNow({ cause: "late-commit", fromTs, detail }, this.#signal);
+        } else throw error;
+        await this.#log.rewind();
       } finally {
-        await reader.close();
+        await reader?.close();
       }
     }
   }
@@ -253,11 +304,16 @@ export class BackupRun {
     await this.#sourceMonitor.sync(ts, this.#signal);
     await this.#log.checkpoint(ts);
     if (this.#oldestNeededTs > this.#barrierTs) await this.#recordProgress();
+    if (this.#state !== "catching up" || ts < this.#targetTs) return;
+    this.#state = "following";
+    // A snapshot that is being scanned has kept the barrier from advancing, and from being renewed.
+    await this.#recordProgress();
+    await this.#barrier.endCatchUp();
   }
 
   get #oldestNeededTs(): Timestamp {
     const { checkpointTs, pendingTs = checkpointTs } = this.#backup.manifest;
-    return pendingTs < checkpointTs && !this.#isSnapshotScanned ? pendingTs : checkpointTs;
+    return pendingTs < checkpointTs && this.#snapshots.state !== "confirming" ? pendingTs : checkpointTs;
   }
 
   #recordProgress(): Promise<void> {
@@ -274,12 +330,7 @@ export class BackupRun {
 
   async #checkOmissions(): Promise<void> {
     const { range } = this.#backup.manifest;
-    const options = { signal: this.#signal, timeoutMs: OMISSION_CHECK_TIMEOUT_MS };
-    const omissions = await findOmissions(this.#client, range, options).catch((error) => {
-      if (!TikvError.is(error)) throw error;
-      warn(`could not check for indexes outside the range: ${error.message}`);
-      return [];
-    });
+    const omissions = await findOmissions(this.#client, range, { signal: this.#signal });
     const { manifest } = this.#backup;
     const newOmissions = omissions.filter((kind) => !manifest.omitted.includes(kind));
     if (newOmissions.length === 0) return;
@@ -302,7 +353,7 @@ export class BackupRun {
       )
     ) {
       warn(`${message}: taking a new snapshot`);
-      this.#isSnapshotRequested = true;
+      this.#snapshots.isRequested = true;
     }
     this.#filesCheckedAt = performance.now();
   }
@@ -311,7 +362,7 @@ export class BackupRun {
   get #needsSnapshot(): boolean {
     const { manifest } = this.#backup;
     const ts = manifest.snapshots.at(-1)?.ts;
-    return this.#isSnapshotRequested || manifest.pendingTs !== undefined || ts === undefined ||
+    return this.#snapshots.isRequested || manifest.pendingTs !== undefined || ts === undefined ||
       this.#retention.corruptSnapshots.has(ts) || gapsAfter(manifest, ts).length > 0;
   }
 
@@ -319,7 +370,7 @@ export class BackupRun {
     const { snapshots, checkpointTs } = this.#backup.manifest;
     const ts = snapshots.at(-1)?.ts ?? checkpointTs;
     // With --once, take at most one periodic snapshot.
-    if (this.#targetTs !== undefined && ts >= this.#targetTs) return false;
+    if (this.#settings.isOnce && ts >= this.#targetTs) return false;
     return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotIntervalMs;
   }
 
@@ -329,13 +380,14 @@ export class BackupRun {
    */
   async #scheduleTask(): Promise<void> {
     if (this.#task !== undefined) return;
-    if (this.#retention.hasExpiredFiles) return this.#startTask(this.#retention.apply(this.#signal));
+    if (this.#retention.hasExpiredFiles) {
+      return this.#startTask(this.#retention.apply(this.#backup, this.#signal));
+    }
     if (this.#sourceMonitor.isDeleting || !(this.#needsSnapshot || this.#needsPeriodicSnapshot)) return;
     // Never snapshot a past timestamp: a range deletion may have erased its history.
     const ts = this.#backup.manifest.pendingTs ?? await this.#currentTs();
-    this.#isSnapshotScanned = false;
     await this.#backup.save({ pendingTs: ts });
-    this.#startTask(this.#snapshot(ts));
+    this.#startTask(this.#snapshots.take(ts));
   }
 
   #startTask(task: Promise<void>): void {
@@ -348,7 +400,7 @@ export class BackupRun {
   async #isComplete(): Promise<boolean> {
     const hasCaughtUp = (): boolean => {
       const { manifest } = this.#backup;
-      return this.#targetTs !== undefined && manifest.checkpointTs >= this.#targetTs &&
+      return this.#settings.isOnce && this.#state === "following" &&
         manifest.checkpointTs >= (manifest.pendingTs ?? latestTs(manifest));
     };
     // Wait briefly for the background task, so that the run can finish before the next resolved timestamp.
@@ -362,75 +414,20 @@ export class BackupRun {
     return hasCaughtUp() && this.#task === undefined && !this.#needsSnapshot && !this.#needsPeriodicSnapshot;
   }
 
-  /**
-   * Completes the pending snapshot, or discards it if it may be inconsistent with the log. After a discard,
-   * the next checkpoint starts a new snapshot.
-   */
-  async #snapshot(ts: Timestamp): Promise<void> {
-    const [backup, signal] = [this.#backup, this.#signal];
-    const isInGap = (): boolean =>
-      this.#sourceMonitor.isDeleting || gapsAfter(backup.manifest, ts).length > 0;
-    const maxPartDurationMs = Math.min(this.#barrier.ttlMs / 3, MAX_PART_DURATION_MS);
-    const writerOptions = {
-      client: this.#client,
-      backup,
-      signal,
-      maxPartDurationMs,
-      onProgress: () => this.#recordProgress(),
-    };
-    const writer = new SnapshotWriter(writerOptions, ts);
-    if (isInGap()) return await this.#discardSnapshot();
-    try {
-      await writer.writeParts();
-    } catch (error) {
-      if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
-      warn(`GC has passed the snapshot of ${formatTime(ts)}: starting it again`);
-      return await this.#discardSnapshot();
-    }
-    this.#isSnapshotScanned = true;
-    await this.#checkOmissions();
-    await this.#sourceMonitor.sync(ts, signal);
-    if (isInGap()) return await this.#discardSnapshot();
-    const { isChecked, mismatch } = await checkSnapshot(backup, { ts, parts: writer.parts }, {
-      signal,
-      onProgress: () => this.#resetStallTimer(),
-    });
-    if (mismatch !== undefined) {
-      // The write that bypassed the log may have happened during the scan, so discard the snapshot too.
-      await this.#recordGap({ cause: "mismatch", ...mismatch });
-      return await this.#discardSnapshot();
-    }
-    await writer.commit({ isChecked });
-    this.#isSnapshotRequested = false;
-  }
-
-  async #discardSnapshot(): Promise<void> {
-    this.#isSnapshotRequested = true;
-    await this.#backup.save({ pendingTs: undefined });
-    await this.#backup.removeOrphans();
-  }
-
-  /** Records a gap that ends at the current timestamp, even during shutdown. */
-  async #recordGap(gap: Omit<Gap, "toTs">): Promise<void> {
-    const { pendingTs = 0n } = this.#backup.manifest;
-    const endTs = latestTs(this.#backup.manifest);
-    const toTs = await this.#client.pd.timestamp().catch(() =>
-      (pendingTs > endTs ? pendingTs : endTs) + 1n as Timestamp
-    );
-    await this.#sourceMonitor.record({ ...gap, toTs }, this.#signal);
-  }
-
   #currentTs(): Promise<Timestamp> {
     const signal = this.#signal;
     return withRetry(() => this.#client.pd.timestamp({ signal }), { operationName: "the backup", signal });
   }
 
-  async #shutDown(hasLog: boolean): Promise<string> {
+  /** Returns a resume hint. */
+  async #stop(): Promise<string> {
+    const hasLog = this.#state !== "preparing";
+    this.#state = "stopped";
     clearTimeout(this.#stallTimer);
     this.#status.end();
     await this.#log.close();
     if (hasLog) await this.#sourceMonitor.close({ releaseOnExit: this.#barrier.releaseOnExit });
-    return await this.#barrier.detachOrRelease();
+    return await this.#barrier.detachOrRelease().finally(() => this.#barrier.endCatchUp());
   }
 }
 
@@ -438,7 +435,7 @@ export class BackupRun {
 const CHECKPOINT_MS = 500;
 const POLL_MS = 20;
 const FILE_CHECK_INTERVAL_MS = 10_000;
-const OMISSION_CHECK_TIMEOUT_MS = 5_000;
 const MAX_PART_DURATION_MS = 300_000;
-const STALL_TIMEOUT_MS = 3_600_000;
+const MAX_CLOCK_WAIT_MS = 60_000;
+const GC_GAP_HINT = "pass --snapshot to continue after a gap";
 const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Client, TikvError, type Timestamp } from "../../mod.ts";
+import { type Client, type GcBarrierHandle, TikvError, type Timestamp } from "../../mod.ts";
 import { formatDuration } from "../args/duration.ts";
 import { warn } from "../terminal/log.ts";
 
 /**
  * The GC barrier of a backup. It is renewed only when the backup advances, so it expires if the backup fails
- * or stalls.
+ * or stalls. A second barrier covers the start of a run, which makes no progress until the feed has caught up.
  */
 export class BackupBarrier {
   /** The TTL, counted from the last progress. */
@@ -18,6 +18,7 @@ export class BackupBarrier {
   #isSaved = false;
   #nextRenewalAt = 0;
   #pendingWrite: Promise<void> = Promise.resolve();
+  #catchUp: { readonly handle: GcBarrierHandle; readonly timer: ReturnType<typeof setTimeout> } | undefined;
 
   /** If `barrierTtlMs` is below a second, the barrier is released on exit. */
   constructor(
@@ -28,6 +29,30 @@ export class BackupBarrier {
     this.#name = name;
     this.releaseOnExit = barrierTtlMs < MIN_TTL_MS;
     this.ttlMs = this.releaseOnExit ? RELEASE_ON_EXIT_TTL_MS : barrierTtlMs;
+  }
+
+  /**
+   * Holds back GC at `ts` until {@linkcode endCatchUp}, for an hour at most. Returns false if GC has passed
+   * `ts`.
+   */
+  async startCatchUp(ts: Timestamp): Promise<boolean> {
+    try {
+      const handle = await this.#client.acquireGcBarrier({ ts, ttlMs: CATCH_UP_TTL_MS });
+      await this.endCatchUp();
+      this.#catchUp = { handle, timer: setTimeout(() => void this.endCatchUp(), MAX_CATCH_UP_MS) };
+      return true;
+    } catch (error) {
+      if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
+      return false;
+    }
+  }
+
+  /** Idempotent, and never rejects: a barrier that cannot be released expires. */
+  async endCatchUp(): Promise<void> {
+    const { handle, timer } = this.#catchUp ?? {};
+    this.#catchUp = undefined;
+    clearTimeout(timer);
+    await handle?.[Symbol.asyncDispose]();
   }
 
   /** Records progress and the oldest timestamp that the backup still needs. */
@@ -85,3 +110,5 @@ export class BackupBarrier {
 const MIN_TTL_MS = 1_000;
 const RELEASE_ON_EXIT_TTL_MS = 300_000;
 const RENEW_INTERVAL_MS = 60_000;
+const CATCH_UP_TTL_MS = 60_000;
+const MAX_CATCH_UP_MS = 3_600_000;

@@ -10,7 +10,7 @@ import { decodeBinary } from "../formats/export_format.ts";
 import { formatMegabytes, StatusLine } from "../terminal/progress.ts";
 import type { SortedPages } from "../transfer/compare.ts";
 import { type Backup, type BackupFile, type LogFile, totalBytesOf } from "./manifest.ts";
-import { isFormat1, TAIL_FILE } from "./names.ts";
+import { isFormat1, isTail } from "./names.ts";
 import { decodeCheckpoint, decodeEntries, readHeader } from "./payloads.ts";
 import { BackupFileError, type SegmentFrame, SegmentReader } from "./segment.ts";
 import {
@@ -89,7 +89,7 @@ export async function checkFileSizes(
   files: readonly BackupFile[],
 ): Promise<BackupFileError[]> {
   const corruptions: BackupFileError[] = [];
-  for (const file of files.filter(({ name }) => name !== TAIL_FILE)) {
+  for (const file of files.filter(({ name }) => !isTail(name))) {
     const path = join(directory, file.name);
     await stat(path).then(
       ({ size }) => size < file.bytes && corruptions.push(sizeMismatchError(path, size, file)),
@@ -108,10 +108,11 @@ async function* readFrames(
     ? undefined
     : untilTs !== undefined && untilTs <= file.toTs
     ? untilTs
-    : file.name === TAIL_FILE
+    : isTail(file.name)
     ? file.toTs
     : undefined;
-  if ("fromTs" in file && file.fromTs === file.toTs) return;
+  // A running backup replaces a tail that has no changes.
+  if ("fromTs" in file && (file.fromTs === file.toTs || (isTail(file.name) && file.entries === 0))) return;
   const reader = await openSegment(backup, file);
   try {
     let reachedTs = 0n;
@@ -140,14 +141,17 @@ async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<
     if (header.barrier !== backup.manifest.barrier) {
       throw new BackupFileError(reader.path, "belongs to another backup");
     }
-    if (fromTs === (header.type === "log" ? header.fromTs : undefined)) return reader;
+    const hasSameStart = fromTs === (header.type === "log" ? header.fromTs : undefined);
+    if (hasSameStart && (!("previous" in file) || file.previous === (header.previous ?? ""))) return reader;
     throw reader.corruptionError("its header does not match its name");
   } catch (error) {
     await reader?.close();
-    if (file.name !== TAIL_FILE) throw error;
+    if (!isTail(file.name)) throw error;
     // A running backup may have sealed and renamed the tail.
-    const name = (await readdir(backup.directory)).find((name) => name.startsWith(`log-${fromTs}-`));
-    if (name === undefined) throw error;
+    const [name, sibling] = (await readdir(backup.directory)).filter((name) =>
+      name.startsWith(`log-${fromTs}-`)
+    );
+    if (name === undefined || sibling !== undefined) throw error;
     return await openSegment(backup, { ...file, name });
   }
 }

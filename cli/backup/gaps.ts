@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { timestampOf } from "../../mod.ts";
 import { formatTime } from "../args/duration.ts";
 import { formatRange } from "../args/options.ts";
 import type { CoverageRecords, Gap, Manifest } from "./manifest.ts";
@@ -22,6 +23,11 @@ export function gapsAfter({ gaps }: Pick<CoverageRecords, "gaps">, snapshotTs: b
   return gaps.filter(({ toTs }) => toTs > snapshotTs);
 }
 
+/** Returns the gaps that are still on record. They outlive their files, so that retention cannot end an alarm. */
+export function retainedGaps(files: Pick<Manifest, "gaps" | "snapshots">): Gap[] {
+  return gapsAfter(files, (files.snapshots[0]?.ts ?? 0n) - timestampOf(GAP_RECORD_MS));
+}
+
 /** Formats the unrestorable interval of a gap and its cause. */
 export function formatGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">): string {
   const nextSnapshot = snapshots.find(({ ts }) => ts >= gap.toTs);
@@ -33,15 +39,18 @@ export function formatGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">):
     (detail === undefined ? "" : ` (${detail})`);
 }
 
-/** The warning for a restore timestamp that has not been verified against a later snapshot. */
-export const UNVERIFIED_WARNING =
+/** The warning for a restore timestamp that no later snapshot has confirmed. */
+export const UNCONFIRMED_WARNING =
   "a restore may not reflect a range deletion by another client, an ingestion or a late commit";
 
+const GAP_RECORD_MS = 7 * 86_400_000;
 const GAP_CAUSE_MESSAGES = {
   "gc": "GC had passed the end of the log",
   "range-deletion": "a range deletion bypassed it",
   "late-commit": "an out-of-order change was committed below its checkpoint",
   "source-reverted": "the source cluster went back in time, as after a restore of its disks",
+  "diverged":
+    "the cluster's data differed from the end of this log, as when a copy of another history is continued",
   "mismatch":
     "a snapshot differed from the replayed log, as after a range deletion, an ingestion or a late commit",
   "unknown": "PD has a record of it that this directory had lost",

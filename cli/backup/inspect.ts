@@ -1,19 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv backup list`, `backup status` and `backup verify`. All are offline and read-only.
 
-import { physicalMsOf } from "../../mod.ts";
-import { formatTime, getDurationOption } from "../args/duration.ts";
+import { physicalMsOf, type Timestamp } from "../../mod.ts";
+import { formatDuration, formatTime, getDurationOption } from "../args/duration.ts";
 import { type CommandLine, formatRange } from "../args/options.ts";
 import { escapeUnprintable } from "../formats/encoding.ts";
 import { formatScope } from "../formats/export_manifest.ts";
 import { warn } from "../terminal/log.ts";
 import { formatJson, formatTable, plural, type Print } from "../terminal/output.ts";
 import { formatMegabytes } from "../terminal/progress.ts";
-import { type Catalog, getDirectoryOperand, readBackup } from "./catalog.ts";
+import { type Catalog, formatChoice, openHistories, readHistories } from "./catalog.ts";
 import { checkFileSizes, verifyFiles } from "./files.ts";
-import { formatGap, gapsAfter, UNVERIFIED_WARNING } from "./gaps.ts";
-import { type BackupFile, filesOf, type Manifest, totalBytesOf } from "./manifest.ts";
-import { TAIL_FILE } from "./names.ts";
+import { formatGap, gapsAfter, UNCONFIRMED_WARNING } from "./gaps.ts";
+import { type BackupFile, countEntries, filesOf, type Gap, type Manifest, totalBytesOf } from "./manifest.ts";
 import { formatOmission } from "./omissions.ts";
 import {
   filesOfChain,
@@ -23,16 +22,16 @@ import {
   latestTs,
   restorableWindows,
   type TimestampWindow,
-  unverifiedWindows,
+  unconfirmedWindows,
   withoutCorruptFiles,
 } from "./windows.ts";
 
 /** Prints the restorable windows and the gaps, without reading the files that the manifest lists. */
 export async function listBackup(args: CommandLine, print: Print): Promise<number> {
-  const { manifest, corruptions } = await openCatalog(args);
+  const { catalog: { manifest, corruptions }, choice, histories } = await openCatalog(args);
   const { clusterId, keyspace, range, barrier, pendingTs, snapshots, logs, omitted } = manifest;
   const windows = restorableWindows(withoutCorruptFiles(manifest, corruptions));
-  const unverified = unverifiedWindows(manifest, windows);
+  const unconfirmed = unconfirmedWindows(manifest, windows);
   for (const { message } of corruptions.values()) warn(message);
   if (args.isJson) {
     const gaps = gapsToJson(manifest);
@@ -42,16 +41,20 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
         keyspace,
         barrier,
         windows,
-        unconfirmed: unverified,
+        unconfirmed,
         gaps,
         omitted,
         pendingTs,
-        snapshots,
+        ...countEntries(manifest),
+        // `isChecked` is the released name of `isConfirmed`.
+        snapshots: snapshots.map((snapshot) => ({ ...snapshot, isChecked: snapshot.isConfirmed })),
         logs,
+        histories,
       }),
     );
     return 0;
   }
+  for (const line of choice) await print(escapeUnprintable(line));
   await print(escapeUnprintable(`Backup of ${formatRange(range)} in ${formatScope(manifest)}`));
   const size = (files: readonly BackupFile[]): string => formatMegabytes(totalBytesOf(files));
   const pendingSnapshotText = pendingTs === undefined
@@ -61,10 +64,11 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
     `Snapshots: ${snapshots.length} (${size(filesOf({ snapshots, logs: [] }))}); ` +
       `logs: ${logs.length} (${size(logs)})${pendingSnapshotText}`,
   );
-  const lastVerified = snapshots.findLast(({ isChecked }) => isChecked);
+  await print(`Contents: ${formatEntryCounts(manifest)}`);
+  const lastConfirmed = snapshots.findLast(({ isConfirmed }) => isConfirmed);
   await print(
     `Last snapshot that matched the log: ${
-      lastVerified === undefined ? "none" : formatTime(lastVerified.ts)
+      lastConfirmed === undefined ? "none" : formatTime(lastConfirmed.ts)
     }\n`,
   );
   const rows = windows.map(({ fromTs, toTs }) => [formatTime(fromTs), formatTime(toTs), fromTs, toTs]);
@@ -73,71 +77,92 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
       ? NOTHING_RESTORABLE_MESSAGE
       : formatTable(["restorable from", "until", "first timestamp", "last timestamp"], rows),
   );
-  if (unverified.length > 0) await print(formatUnverified(unverified));
+  if (unconfirmed.length > 0) await print(formatUnconfirmed(unconfirmed));
   for (const warningText of formatWarnings(manifest)) await print(escapeUnprintable(warningText));
   return 0;
 }
 
 /**
- * Prints the backup lag: the age of the last restorable timestamp. Exits with 1 if nothing is restorable, a
- * required file is missing, or the lag exceeds `--max-lag`.
+ * Prints the backup lag: the age of the last restorable timestamp. Exits with 1 whenever the operator must act.
  */
 export async function backupStatus(args: CommandLine, print: Print): Promise<number> {
   const maxLagMs = getDurationOption(args, "max-lag") ?? Infinity;
-  const backup = await openCatalog(args);
-  const { manifest } = backup;
+  const gapAlarmMs = getDurationOption(args, "gap-alarm") ?? DEFAULT_GAP_ALARM_MS;
+  const { catalog, choice } = await openCatalog(args);
+  const { manifest } = catalog;
+  const ageOf = (ts: Timestamp): number => Date.now() - physicalMsOf(ts);
   const chain = findChain(manifest, latestTs(manifest));
-  const sizeErrors = chain === undefined ? [] : await checkFileSizes(backup, filesOfChain(chain));
-  const toTs = restorableWindows(withoutCorruptFiles(manifest, backup.corruptions)).at(-1)?.toTs;
-  const lagMs = toTs === undefined ? undefined : Math.max(0, Date.now() - physicalMsOf(toTs));
+  const sizeErrors = chain === undefined ? [] : await checkFileSizes(catalog, filesOfChain(chain));
+  const toTs = restorableWindows(withoutCorruptFiles(manifest, catalog.corruptions)).at(-1)?.toTs;
+  const lagMs = toTs === undefined ? undefined : Math.max(0, ageOf(toTs));
+  const snapshotTs = manifest.snapshots.at(-1)?.ts ?? 0n;
+  const gaps = manifest.gaps.filter((gap) =>
+    gap.toTs > snapshotTs || Math.max(0, ageOf(gap.toTs)) < gapAlarmMs
+  )
+    .map((gap) => formatGap(gap, manifest));
   const problems = [
-    ...[...sizeErrors, backup.corruptions.get(TAIL_FILE)].flatMap((corruption) => corruption?.message ?? []),
-    ...lagMs === undefined
-      ? [NOTHING_RESTORABLE_MESSAGE]
-      : lagMs > maxLagMs
-      ? ["The lag exceeds --max-lag"]
-      : [],
+    ...choice,
+    ...[...sizeErrors, catalog.tailError].flatMap((error) => error?.message ?? []),
   ];
+  if (lagMs === undefined) problems.push(NOTHING_RESTORABLE_MESSAGE);
+  else if (lagMs > maxLagMs) problems.push("The lag exceeds --max-lag");
+  const leadMs = -ageOf(latestTs(manifest));
+  if (leadMs > MAX_CLOCK_LEAD_MS) {
+    problems.push(
+      `The checkpoint is ${formatDuration(leadMs)} in the future, so the lag is unknown: ` +
+        "check the clocks of PD and of this host",
+    );
+  }
+  problems.push(...gaps);
   const lagSeconds = lagMs === undefined ? null : Math.round(lagMs / 100) / 10;
-  const gaps = formatOpenGaps(manifest);
   if (args.isJson) {
-    const time = toTs === undefined ? null : formatTime(toTs);
     await print(
       formatJson({
         isHealthy: problems.length === 0,
         lagSeconds,
-        time,
+        time: toTs === undefined ? null : formatTime(toTs),
         timestamp: toTs ?? null,
         problems,
         gaps,
+        ...countEntries(manifest),
+        isEmpty: isEmpty(manifest),
       }),
     );
   } else {
-    if (toTs !== undefined) await print(`lag: ${lagSeconds} s; restorable until ${formatTime(toTs)}`);
-    for (const problem of [...problems, ...gaps]) await print(escapeUnprintable(problem));
+    if (toTs !== undefined) {
+      await print(
+        `lag: ${lagSeconds} s; restorable until ${formatTime(toTs)}; ${formatEntryCounts(manifest)}`,
+      );
+    }
+    for (const problem of problems) await print(escapeUnprintable(problem));
   }
   return problems.length === 0 ? 0 : 1;
 }
 
 /**
- * Reads every file. Exits with 1 if one is missing or corrupt, or the end of the backup is not restorable.
+ * Reads every file. Exits with 1 if one is missing or corrupt, the end of the backup is not restorable, or the
+ * directory has several histories.
  */
 export async function verifyBackup(args: CommandLine, print: Print): Promise<number> {
-  const catalog = await openCatalog(args);
+  const { catalog, choice, histories } = await openCatalog(args);
   const { manifest } = catalog;
   const files = filesOf(manifest);
   const readErrors = await verifyFiles(catalog, files);
   // A running backup may have deleted files for retention during the verification.
-  const names = new Set(filesOf((await readBackup(catalog.directory)).manifest).map(({ name }) => name));
+  const names = new Set(
+    (await readHistories(catalog.directory)).flatMap(({ manifest }) => filesOf(manifest)).map(({ name }) =>
+      name
+    ),
+  );
   const corruptionsByFile = new Map([
     ...[...readErrors].filter(([name]) => names.has(name)),
     ...catalog.corruptions,
   ]);
-  const faults = [...corruptionsByFile.values()].map(({ message }) => message);
+  const faults = [...choice, ...[...corruptionsByFile.values()].map(({ message }) => message)];
   const windows = restorableWindows(
     withoutCorruptFiles(manifest, new Map([...readErrors, ...corruptionsByFile])),
   );
-  const unverified = unverifiedWindows(manifest, windows);
+  const unconfirmed = unconfirmedWindows(manifest, windows);
   for (const gap of findCoverageGaps(manifest)) {
     if (manifest.gaps.some(({ fromTs, toTs }) => fromTs <= gap.fromTs && gap.fromTs < toTs)) continue;
     faults.push(`The log has a gap from ${formatWindows([gap])}: files are missing`);
@@ -154,9 +179,11 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
         bytes: totalBytesOf(files),
         faults,
         windows,
-        unconfirmed: unverified,
+        unconfirmed,
         gaps,
         omitted,
+        ...countEntries(manifest),
+        histories,
       }),
     );
   } else {
@@ -167,41 +194,80 @@ export async function verifyBackup(args: CommandLine, print: Print): Promise<num
     await print(
       `${intactFiles.length} of ${plural(files.length, "file")} verified, ${
         formatMegabytes(totalBytesOf(files))
-      }`,
+      }; ${formatEntryCounts(manifest)}`,
     );
-    if (unverified.length > 0) await print(formatUnverified(unverified));
+    if (unconfirmed.length > 0) await print(formatUnconfirmed(unconfirmed));
     await print(windows.length === 0 ? NOTHING_RESTORABLE_MESSAGE : `restorable: ${formatWindows(windows)}`);
   }
   return isValid ? 0 : 1;
 }
 
-async function openCatalog(args: CommandLine): Promise<Catalog> {
-  const catalog = await readBackup(getDirectoryOperand(args));
+/** For example `3 entries in the latest snapshot, 1 change since`. */
+export function formatEntryCounts(manifest: Manifest): string {
+  const { entries, changes } = countEntries(manifest);
+  return `${plural(entries, "entry")} in the latest snapshot, ${plural(changes, "change")} since`;
+}
+
+/** An empty backup is valid, but more often the result of a wrong keyspace or prefix. */
+export function warnIfEmpty(manifest: Manifest): void {
+  if (!isEmpty(manifest)) return;
+  warn(
+    `the backup is empty: ${formatRange(manifest.range)} in ${formatScope(manifest)} has no data; ` +
+      "check the keyspace and the range",
+  );
+}
+
+function isEmpty(manifest: Manifest): boolean {
+  const { entries, changes } = countEntries(manifest);
+  return manifest.snapshots.length > 0 && entries + changes === 0;
+}
+
+/** Opens the newest history. If there are others, `choice` has the lines that list them. */
+async function openCatalog(
+  args: CommandLine,
+): Promise<{ catalog: Catalog; choice: string[]; histories: object[] }> {
+  const histories = await openHistories(args);
+  const [catalog] = histories;
   for (const warning of catalog.warnings) warn(warning);
-  return catalog;
+  warnIfEmpty(catalog.manifest);
+  return {
+    catalog,
+    choice: formatChoice(histories, `Pass --history to choose one; this report is for ${catalog.id}`),
+    histories: histories.map(({ id, forkTs, manifest }) => (
+      { id, barrier: manifest.barrier, forkTs, windows: restorableWindows(manifest) }
+    )),
+  };
 }
 
 function formatOpenGaps(manifest: Manifest): string[] {
   return gapsAfter(manifest, manifest.snapshots.at(-1)?.ts ?? 0n).map((gap) => formatGap(gap, manifest));
 }
 
+/** The gaps that retention has not passed. */
+function listedGaps(manifest: Manifest): Gap[] {
+  return gapsAfter(manifest, manifest.snapshots[0]?.ts ?? 0n);
+}
+
 function gapsToJson(manifest: Manifest): object[] {
-  return manifest.gaps.map((gap) => {
+  return listedGaps(manifest).map((gap) => {
     const { cause, fromTs, toTs } = gap;
     return { cause, fromTs, toTs, message: formatGap(gap, manifest) };
   });
 }
 
-function formatUnverified(windows: readonly TimestampWindow[]): string {
-  return `Not confirmed by a later snapshot: ${formatWindows(windows)} (${UNVERIFIED_WARNING})`;
+function formatUnconfirmed(windows: readonly TimestampWindow[]): string {
+  return `Not confirmed by a later snapshot: ${formatWindows(windows)} (${UNCONFIRMED_WARNING})`;
 }
 
 function formatWarnings(manifest: Manifest): string[] {
-  const { gaps, omitted, range } = manifest;
+  const { omitted, range } = manifest;
   return [
-    ...gaps.map((gap) => formatGap(gap, manifest)),
+    ...listedGaps(manifest).map((gap) => formatGap(gap, manifest)),
     ...omitted.map((kind) => `Note: ${formatOmission(kind, { range, action: "backed up" })}`),
   ];
 }
 
+const DEFAULT_GAP_ALARM_MS = 86_400_000;
+/** The tolerated skew between the clocks of PD and of this host. */
+const MAX_CLOCK_LEAD_MS = 60_000;
 const NOTHING_RESTORABLE_MESSAGE = "Nothing is restorable: the backup has no complete, intact snapshot";

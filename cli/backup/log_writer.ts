@@ -2,14 +2,15 @@
 // Writes the backup log. Changes are appended to the tail file. Sealing turns the tail into an immutable
 // segment by renaming it, which works even on a full disk.
 
-import { truncate } from "node:fs/promises";
+import { randomBytes } from "node:crypto";
+import { rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
 import { renameDurably } from "../transfer/files.ts";
 import type { KeyWrite } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
-import type { CoverageRecords, LogFile } from "./manifest.ts";
-import { logName, TAIL_FILE } from "./names.ts";
+import { type CoverageRecords, type LogFile, tailOf } from "./manifest.ts";
+import { fileIdOf, FORMAT_2_TAIL_FILE, logName, tailName } from "./names.ts";
 import {
   BLOCK_BYTES,
   encodeCheckpoint,
@@ -22,9 +23,11 @@ import {
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
 
-interface Tail {
+/** The position at which a tail starts. */
+type TailStart = Pick<LogFile, "previous" | "fromTs">;
+
+interface Tail extends TailStart {
   readonly writer: SegmentWriter;
-  readonly fromTs: Timestamp;
   readonly openedAt: number;
   entries: number;
   /** The gaps and omissions last written to the file. */
@@ -34,6 +37,7 @@ interface Tail {
 /** Appends changes to the log of a backup. They become restorable at the next checkpoint. */
 export class BackupLogWriter {
   readonly #backup: BackupDirectory;
+  readonly #runId = randomBytes(8).toString("hex");
   #tail: Tail | undefined;
   #buffer: Entry[] = [];
   #bufferedBytes = 0;
@@ -74,6 +78,19 @@ export class BackupLogWriter {
   }
 
   /**
+   * Discards changes after the last checkpoint, and repeats that checkpoint with the current gaps. A gap inside
+   * the tail is then recorded in the same file as the changes that it invalidates.
+   */
+  async rewind(): Promise<void> {
+    const { manifest } = this.#backup;
+    [this.#buffer, this.#bufferedBytes] = [[], 0];
+    const tail = await this.#flush();
+    await tail.writer.rewind();
+    tail.entries = tailOf(manifest)?.entries ?? 0;
+    if (manifest.checkpointTs > tail.fromTs) await this.checkpoint(manifest.checkpointTs);
+  }
+
+  /**
    * Discards changes after the last checkpoint, and starts a new tail at that checkpoint or, after a gap, at
    * `restartTs`. An old tail without changes is not sealed, so an idle backup creates no files.
    */
@@ -81,14 +98,20 @@ export class BackupLogWriter {
     await this.close();
     const { directory, lock } = this.#backup;
     await lock.assertHeld();
-    const sealedTs = await this.#seal({ isForced: restartTs !== undefined });
-    const [fromTs, toTs] = [restartTs ?? sealedTs, restartTs ?? this.#backup.manifest.checkpointTs];
+    const end = await this.#seal({ isForced: restartTs !== undefined });
     const { manifest } = this.#backup;
-    const path = join(directory, TAIL_FILE);
-    const writer = await SegmentWriter.create(path, encodeHeader(manifest, { type: "log", fromTs }));
+    const [fromTs, toTs] = [restartTs ?? end.fromTs, restartTs ?? manifest.checkpointTs];
+    // A copy can have a snapshot without the logs that lead to it.
+    const snapshot = manifest.snapshots.at(-1);
+    const previous = snapshot?.ts === fromTs && snapshot.previous !== "" ? snapshot.previous : end.previous;
+    const [name, replacedName] = [tailName(fromTs, this.#runId), tailOf(manifest)?.name];
+    const path = join(directory, name);
+    const writer = await SegmentWriter.create(
+      path,
+      encodeHeader(manifest, { type: "log", fromTs, previous }),
+    );
     const tail = this.#tail = {
-      writer,
-      fromTs,
+      ...{ writer, fromTs, previous },
       openedAt: performance.now(),
       entries: 0,
       coverageRecords: manifest,
@@ -97,6 +120,9 @@ export class BackupLogWriter {
     await writer.publish(path);
     this.#publish(tail, toTs);
     await this.#backup.save();
+    if (replacedName !== undefined && replacedName !== name) {
+      await rm(join(directory, replacedName), { force: true });
+    }
   }
 
   async close(): Promise<void> {
@@ -105,24 +131,29 @@ export class BackupLogWriter {
     await tail?.writer.close();
   }
 
-  /** Seals the tail after reading it back, and returns the end timestamp of the sealed segments. */
-  async #seal({ isForced }: { readonly isForced: boolean }): Promise<Timestamp> {
+  /** Seals the tail after reading it back, and returns the end of the sealed segments. */
+  async #seal({ isForced }: { readonly isForced: boolean }): Promise<TailStart> {
     const { directory, manifest } = this.#backup;
-    const { fromTs, toTs } = manifest.logs.find(({ name }) => name === TAIL_FILE) ?? {};
-    if (fromTs === undefined || toTs === undefined || toTs === fromTs) return manifest.checkpointTs;
-    const path = join(directory, TAIL_FILE);
+    const tail = tailOf(manifest);
+    if (tail === undefined) {
+      return { previous: manifest.logs.at(-1)?.id ?? "", fromTs: manifest.checkpointTs };
+    }
+    const { previous, fromTs, toTs } = tail;
+    if (toTs === fromTs) return tail;
+    const path = join(directory, tail.name);
     const { checkpoint, fileError } = await scanSegment(path);
     if (checkpoint === undefined || checkpoint.ts < toTs) {
       throw new Error(fileError?.message ?? `"${path}" was truncated while the backup was writing it`);
     }
     const { ts, ...content } = checkpoint;
     this.#backup.set({ checkpointTs: ts });
-    if (content.entries === 0 && !isForced && !this.#isSnapshotTs(ts)) return fromTs;
-    const log = { name: logName(fromTs, ts), ...content, fromTs, toTs: ts };
+    if (content.entries === 0 && !isForced && !this.#isSnapshotTs(ts)) return tail;
+    const id = tail.name === FORMAT_2_TAIL_FILE ? "" : fileIdOf(content.sha256);
+    const log = { name: logName(fromTs, ts, id), ...content, fromTs, toTs: ts, previous, id };
     await truncate(path, log.bytes);
     await renameDurably(path, join(directory, log.name));
     this.#replaceTail(log);
-    return ts;
+    return { previous: id, fromTs: ts };
   }
 
   /** A segment ends at each snapshot, so that a restore from the snapshot needs no earlier segment. */
@@ -131,15 +162,16 @@ export class BackupLogWriter {
     return ts === pendingTs || snapshots.some((snapshot) => snapshot.ts === ts);
   }
 
-  #publish({ writer: { bytes }, fromTs, entries }: Tail, toTs: Timestamp): void {
-    this.#replaceTail({ name: TAIL_FILE, bytes, sha256: "", entries, fromTs, toTs });
+  #publish({ writer: { bytes }, fromTs, previous, entries }: Tail, toTs: Timestamp): void {
+    const name = tailName(fromTs, this.#runId);
+    this.#replaceTail({ name, bytes, sha256: "", entries, fromTs, toTs, previous, id: "" });
   }
 
   #replaceTail(log: LogFile): void {
-    const sealedLogs = this.#backup.manifest.logs.filter(({ name }) =>
-      name !== TAIL_FILE && name !== log.name
-    );
-    this.#backup.set({ logs: [...sealedLogs, log], checkpointTs: log.toTs });
+    const { manifest } = this.#backup;
+    const tail = tailOf(manifest);
+    const earlierLogs = manifest.logs.filter((file) => file !== tail && file.name !== log.name);
+    this.#backup.set({ logs: [...earlierLogs, log], checkpointTs: log.toTs });
   }
 
   async #flush(): Promise<Tail> {

@@ -4,7 +4,7 @@
 import type { Timestamp } from "../../mod.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
 import type { ClusterScope } from "../formats/export_manifest.ts";
-import { isFormat1 } from "./names.ts";
+import { isFormat1, isTail } from "./names.ts";
 
 export interface BackupFile {
   readonly name: string;
@@ -18,14 +18,22 @@ export interface SnapshotFile extends BackupFile {
   readonly ts: Timestamp;
   /** The data files, in key order. Empty in format 1, where the snapshot file contains the entries. */
   readonly parts: readonly BackupFile[];
-  /** The snapshot was verified against the previous snapshot plus the replayed log. */
-  readonly isChecked: boolean;
+  /** The snapshot equals the previous snapshot plus the replayed log. */
+  readonly isConfirmed: boolean;
+  /** The `previous` of the log that starts at `ts`. */
+  readonly previous: string;
+  /** When it was completed, by the clock of the backup's host. Undefined before format 3. */
+  readonly createdMs: number | undefined;
 }
 
 /** All changes committed after `fromTs`, up to and including `toTs`. */
 export interface LogFile extends BackupFile {
   readonly fromTs: Timestamp;
   readonly toTs: Timestamp;
+  /** Derived from the content. Empty before format 3, and for the tail while it is written. */
+  readonly id: string;
+  /** The `id` of the preceding log. Empty for the first log, and before format 3. */
+  readonly previous: string;
 }
 
 /**
@@ -33,7 +41,14 @@ export interface LogFile extends BackupFile {
  * `toTs` or later.
  */
 export interface Gap {
-  readonly cause: "gc" | "range-deletion" | "late-commit" | "source-reverted" | "mismatch" | "unknown";
+  readonly cause:
+    | "gc"
+    | "range-deletion"
+    | "late-commit"
+    | "source-reverted"
+    | "diverged"
+    | "mismatch"
+    | "unknown";
   readonly fromTs: Timestamp;
   readonly toTs: Timestamp;
   /** The affected keys, if known. */
@@ -85,6 +100,18 @@ export function dataFilesOf(snapshot: SnapshotFile): readonly BackupFile[] {
 
 export function filesOf({ snapshots, logs }: Pick<Manifest, "snapshots" | "logs">): BackupFile[] {
   return [...snapshots.flatMap((snapshot) => [snapshot, ...snapshot.parts]), ...logs];
+}
+
+/** The open end of the log. In a copy, earlier logs can also have the name of a tail. */
+export function tailOf({ logs }: Pick<Manifest, "logs">): LogFile | undefined {
+  const last = logs.at(-1);
+  return last !== undefined && isTail(last.name) ? last : undefined;
+}
+
+/** Counts the entries of the latest snapshot, and the changes in the logs after it. */
+export function countEntries({ snapshots, logs }: Manifest): Record<"entries" | "changes", number> {
+  const { ts = 0n, entries = 0 } = snapshots.at(-1) ?? {};
+  return { entries, changes: logs.reduce((sum, log) => log.toTs > ts ? sum + log.entries : sum, 0) };
 }
 
 export function totalBytesOf(files: readonly BackupFile[]): number {

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// `manifest.json` in both format versions. It is specified in docs/production/backup-format.md.
+// `manifest.json` in every format version. It is specified in docs/production/backup-format.md.
 
 import { createHash } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { parseHex } from "../../src/bytes/hex.ts";
 import { replaceFile } from "../transfer/files.ts";
-import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
-import { MANIFEST_FILE, parseFileName, TAIL_FILE } from "./names.ts";
+import { type Backup, filesOf, type Gap, type Manifest, tailOf } from "./manifest.ts";
+import { isTail, MANIFEST_FILE, parseFileName } from "./names.ts";
 import { FORMAT_VERSION, parseStoredJson, toStoredJson, unsupportedVersionError } from "./payloads.ts";
 import { BackupFileError, temporaryPath } from "./segment.ts";
 import { findCoverageGaps } from "./windows.ts";
@@ -16,6 +16,8 @@ export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
   /** The result of {@linkcode readDirectoryId} when the manifest was written. */
   readonly directoryId?: string | undefined;
+  /** The name of the tail. Absent before format 3. */
+  readonly tail?: string | undefined;
 }
 
 /** Throws a {@linkcode BackupFileError} if the manifest is missing or corrupt. */
@@ -34,7 +36,12 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
     for (const { name } of filesOf(manifest)) {
       if (parseFileName(name) === undefined) throw new TypeError(`invalid file name "${name}"`);
     }
-    return manifest;
+    if (stored.tikvBackup > 2) return manifest;
+    return {
+      ...manifest,
+      snapshots: manifest.snapshots.map((file) => ({ ...file, previous: "" })),
+      logs: manifest.logs.map((file) => ({ ...file, previous: "", id: "" })),
+    };
   } catch (cause) {
     if (!(cause instanceof TypeError) && !(cause instanceof SyntaxError)) throw cause;
     throw new BackupFileError(path, `is damaged, or is not a backup manifest: ${cause.message}`);
@@ -48,7 +55,8 @@ export async function writeManifestFile({ directory, manifest }: Backup): Promis
     directoryId: await readDirectoryId(directory),
     ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted },
     snapshots: manifest.snapshots,
-    logs: manifest.logs.filter(({ name }) => name !== TAIL_FILE),
+    logs: manifest.logs.filter(({ name }) => !isTail(name)),
+    tail: tailOf(manifest)?.name,
   });
   const textWithChecksum = JSON.stringify({ ...JSON.parse(text), sha256: digestOf(text) }, undefined, 2);
   await writeDurably(join(directory, MANIFEST_FILE), `${textWithChecksum}\n`);
@@ -89,7 +97,7 @@ function fromFormat1(
     JSON.stringify({ ...otherFields, pendingTs: pendingTs ?? undefined }),
   );
   const files = {
-    snapshots: stored.snapshots.map((file) => ({ ...file, parts: [], isChecked: false })),
+    snapshots: stored.snapshots.map((file) => ({ ...file, parts: [], isConfirmed: false })),
     logs: stored.logs,
   };
   return {

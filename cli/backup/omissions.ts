@@ -2,10 +2,11 @@
 // Collections, expiring entries and Deno KV store auxiliary keys outside their prefix. A backup or restore of
 // the prefix omits those keys.
 
-import type { CallOptions, Client } from "../../mod.ts";
+import { type Client, TikvError } from "../../mod.ts";
 import { covers, type KeyRange, prefixRange } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
 import { formatRange } from "../args/options.ts";
+import { warn } from "../terminal/log.ts";
 import type { Omission } from "./manifest.ts";
 
 /**
@@ -18,16 +19,24 @@ export function auxiliaryRangesOf(range: KeyRange): (readonly [Omission, KeyRang
     .filter(([, auxiliaryRange]) => !covers(range, auxiliaryRange));
 }
 
-/** Returns the kinds of auxiliary keys that exist in the cluster for a range. */
+/**
+ * Returns the kinds of auxiliary keys that exist in the cluster for a range. They are in other regions, so a
+ * failure is only a warning.
+ */
 export async function findOmissions(
   client: Client,
   range: KeyRange,
-  options: CallOptions,
+  { signal }: { readonly signal: AbortSignal },
 ): Promise<Omission[]> {
-  const omissions: Omission[] = [];
-  for (const [kind, auxiliaryRange] of auxiliaryRangesOf(range)) {
-    const snapshot = await client.snapshot(options);
-    for await (const _ of snapshot.scanKeys(auxiliaryRange, { ...options, limit: 1 })) omissions.push(kind);
+  const [omissions, options] = [[] as Omission[], { signal, timeoutMs: LOOKUP_TIMEOUT_MS }];
+  try {
+    for (const [kind, auxiliaryRange] of auxiliaryRangesOf(range)) {
+      const snapshot = await client.snapshot(options);
+      for await (const _ of snapshot.scanKeys(auxiliaryRange, { ...options, limit: 1 })) omissions.push(kind);
+    }
+  } catch (error) {
+    if (!TikvError.is(error)) throw error;
+    warn(`could not check for indexes outside the range: ${error.message}`);
   }
   return omissions;
 }
@@ -45,6 +54,7 @@ function auxiliaryRangeOf(kind: Omission, range: KeyRange): KeyRange {
   return prefixRange(toBytes(`${kind}/`), range);
 }
 
+const LOOKUP_TIMEOUT_MS = 5_000;
 const AUXILIARY_KEY_KINDS = {
   index: {
     name: "collection indexes",

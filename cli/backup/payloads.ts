@@ -18,14 +18,21 @@ export type SegmentContent =
   | {
     readonly type: "snapshot";
     readonly ts: Timestamp;
-    readonly isChecked: boolean;
+    readonly isConfirmed: boolean;
     readonly parts: readonly BackupFile[];
+    readonly createdMs?: number;
   };
 
 /** The first frame of a segment. */
-export type SegmentHeader = BackupSource & CoverageRecords & SegmentContent;
+export type SegmentHeader = BackupSource & CoverageRecords & SegmentContent & {
+  /** The ID of the preceding log or, in a part, of the preceding part. Absent in format 2. */
+  readonly previous?: string;
+};
 
-export function encodeHeader(manifest: Manifest, content: SegmentContent): Uint8Array {
+export function encodeHeader(
+  manifest: Manifest,
+  content: SegmentContent & { readonly previous: string },
+): Uint8Array {
   const { clusterId, keyspace, range, prefix, barrier } = manifest;
   const source = { clusterId, keyspace, range, prefix, barrier };
   return encodeJson({
@@ -152,10 +159,10 @@ export function logValueOf(record: Uint8Array): Uint8Array | undefined {
 }
 
 /** The format version that is written. */
-export const FORMAT_VERSION = 2;
+export const FORMAT_VERSION = 3;
 
 /**
- * Serializes to the JSON of format 2: timestamps and the cluster ID are decimal strings, and keys are hex.
+ * Serializes to the JSON of formats 2 and 3: timestamps and the cluster ID are decimal strings, and keys are hex.
  */
 export function toStoredJson(value: object): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {
@@ -169,6 +176,11 @@ export function toStoredJson(value: object): string {
 export function parseStoredJson<T>(text: string): T {
   return JSON.parse(text, (name, value) => {
     if (/^(?:ts|.*Ts|clusterId)$/.test(name)) return BigInt(value);
+    // The name of `isConfirmed` in format 2.
+    if (value?.isChecked !== undefined) {
+      const { isChecked: isConfirmed, ...fields } = value;
+      return { ...fields, isConfirmed };
+    }
     return name === "start" || name === "end" || name === "prefix" ? parseHex(value) : value;
   });
 }

@@ -3,7 +3,7 @@
 // differ in the target. A restore can therefore resume without a checkpoint, and never modifies the backup.
 
 import type { Client, Entry } from "../../mod.ts";
-import { equalBytes, startsWith } from "../../src/bytes/compare.ts";
+import { compareBytes, equalBytes, startsWith } from "../../src/bytes/compare.ts";
 import { concatBytes, copyBytes, EMPTY } from "../../src/bytes/concat.ts";
 import {
   ALL_KEYS,
@@ -28,25 +28,40 @@ import {
 import type { ClientCommand } from "../client/connect.ts";
 import { loadSizeLimits, sizeLimitError } from "../client/limits.ts";
 import { escapeUnprintable, formatBytes, parseBytes } from "../formats/encoding.ts";
+import { formatScope } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { formatJson, plural } from "../terminal/output.ts";
 import { StatusLine } from "../terminal/progress.ts";
-import { compareEntries, formatDifferences, joinEntries, type SortedPages } from "../transfer/compare.ts";
+import {
+  compareEntries,
+  type Differences,
+  formatDifferences,
+  joinEntries,
+  type SortedPages,
+} from "../transfer/compare.ts";
 import { scanWithGcBarrier } from "../transfer/held_scan.ts";
 import { commitPages, type KeyWrite } from "../transfer/txn_write.ts";
-import { getDirectoryOperand, readBackup } from "./catalog.ts";
-import { UNVERIFIED_WARNING } from "./gaps.ts";
+import { openHistories } from "./catalog.ts";
+import { UNCONFIRMED_WARNING } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
 import { auxiliaryRangesOf, findOmissions, formatOmission } from "./omissions.ts";
-import { parseUntil, resolveRestorePoint, verifyChain } from "./restore_point.ts";
+import {
+  chooseHistory,
+  findMarginCommits,
+  parseUntil,
+  resolveRestorePoint,
+  TSO_MARGIN_MS,
+  verifyChain,
+} from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
-import { type RestoreChain, unverifiedWindows } from "./windows.ts";
+import { STALL_TIMEOUT_MS, withRetry } from "./retrying.ts";
+import { describeSpillError } from "./spill_error.ts";
+import { type RestoreChain, unconfirmedWindows } from "./windows.ts";
 
 /** Selects the backup files for `--until`, and returns a function that runs the restore. */
 export async function restore(args: CommandLine): Promise<ClientCommand> {
-  const directory = getDirectoryOperand(args);
   const restoreTarget = parseUntil(getStringOption(args, "until"));
   const [isReplace, isResume] = [args.values.replace === true, args.values.resume === true];
   if (isResume && isReplace) {
@@ -62,7 +77,7 @@ export async function restore(args: CommandLine): Promise<ClientCommand> {
       "--replace with an empty --prefix, --start or --end would replace all keys: omit it for that",
     );
   }
-  const catalog = await readBackup(directory);
+  const catalog = chooseHistory(await openHistories(args), restoreTarget);
   await assertKeyspaceChosen(args, catalog.manifest);
   const point = resolveRestorePoint(catalog, restoreTarget, {
     ignoresGaps: args.values["ignore-gaps"] === true,
@@ -71,37 +86,55 @@ export async function restore(args: CommandLine): Promise<ClientCommand> {
   const [skipCorrupt, isDryRun] = [args.values["skip-damaged"] === true, args.values["dry-run"] === true];
   const time = `${formatTime(point.ts)} (${point.ts})`;
   const isConfirmed =
-    unverifiedWindows(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
+    unconfirmedWindows(catalog.manifest, [{ fromTs: point.ts, toTs: point.ts }]).length === 0;
   return (client, print) =>
     withShutdown(async (signal) => {
       const options = { ...restoreOptions, client, signal };
-      if (!isReplace && !isResume && !isDryRun) await assertEmpty(options);
+      if (!isReplace && !isResume && !isDryRun) await assertEmpty(options, NOT_EMPTY_HINT);
       const run = new RestoreRun({ ...options, chain: await verifyChain(point, { skipCorrupt, signal }) });
       try {
         const summary = { timestamp: point.ts, ...await run.prepare() };
-        if (!isConfirmed) console.error(`(no later snapshot has confirmed this time: ${UNVERIFIED_WARNING})`);
+        if (summary.entries === 0 && isReplace && !isDryRun && args.values["allow-empty"] !== true) {
+          const source = `${formatRange(options.source)} in ${formatScope(catalog.manifest)}`;
+          await assertEmpty(
+            options,
+            `but the backup of ${source} is empty at this time; pass --allow-empty to delete it all`,
+          );
+        }
+        const margin = typeof restoreTarget === "number"
+          ? await findMarginCommits(point, { range: options.source, signal })
+          : undefined;
+        if (margin !== undefined) {
+          warn(
+            `${
+              plural(margin.commits, "commit")
+            } in the last ${TSO_MARGIN_MS} ms may have happened after this time, ` +
+              `because PD's clock advances in steps: --until ${margin.excludingTs} restores the state before`,
+          );
+        }
+        if (!isConfirmed) {
+          console.error(`(no later snapshot has confirmed this time: ${UNCONFIRMED_WARNING})`);
+        }
         if (isDryRun) {
           const counts = await run.preview();
           const text =
             `dry run: ${plural(summary.entries, "entry")} at ${time}: ${counts.added} would be added, ` +
             `${counts.changed} changed and ${counts.deleted} deleted`;
-          await print(args.isJson ? formatJson({ ...summary, ...counts, isConfirmed }) : text);
+          await print(args.isJson ? formatJson({ ...summary, ...counts, isConfirmed, margin }) : text);
         } else {
-          const writes = await run.write();
-          const text = `${plural(summary.entries, "entry")} restored to ${time}, and compared`;
-          await print(
-            args.isJson
-              ? formatJson({
-                timestamp: point.ts,
-                entries: summary.entries,
-                writes,
-                omitted: summary.omitted,
-                isConfirmed,
-              })
-              : text,
-          );
+          const counts = await run.write();
+          const { added, changed, deleted } = counts;
+          const text = `${plural(summary.entries, "entry")} restored to ${time}, and compared: ` +
+            `${added} added, ${changed} changed and ${deleted} deleted`;
+          const writes = added + changed + deleted;
+          const { timestamp, entries, omitted } = summary;
+          const fields = { timestamp, entries, writes, omitted, isConfirmed, ...counts, margin };
+          await print(args.isJson ? formatJson(fields) : text);
         }
         return 0;
+      } catch (error) {
+        const reason = describeSpillError(error);
+        throw reason === undefined ? error : new Error(`The restore ${reason}`, { cause: error });
       } finally {
         run.close();
       }
@@ -156,16 +189,30 @@ interface RunOptions extends RestoreKeyMapping {
   readonly signal: AbortSignal;
 }
 
-async function assertEmpty({ client, args, target, signal }: Omit<RunOptions, "chain">): Promise<void> {
-  for await (const key of (await client.snapshot()).scanKeys(target, { limit: 1, signal })) {
-    throw new InputError(
-      `Nothing is written: the target range has data, such as ${
-        formatBytes(key, args.keyEncoding)
-      }; pass --to-prefix to ` +
-        "restore elsewhere, --replace to overwrite and delete it, or --resume after an interrupted restore",
-    );
-  }
+async function assertEmpty(
+  { client, args, target, signal }: Omit<RunOptions, "chain">,
+  hint: string,
+): Promise<void> {
+  const startedAt = performance.now();
+  const [key] = await retryRestore(
+    async () => await (await client.snapshot()).scanKeys(target, { limit: 1, signal }).toArray(),
+    { signal, progressAt: () => startedAt },
+  );
+  if (key === undefined) return;
+  throw new InputError(
+    `Nothing is written: the target range has data, such as ${formatBytes(key, args.keyEncoding)}, ${hint}`,
+  );
 }
+
+function retryRestore<T>(
+  work: () => Promise<T>,
+  { signal, progressAt }: { readonly signal: AbortSignal; readonly progressAt: () => number },
+): Promise<T> {
+  const hasExpired = (): boolean => performance.now() - progressAt() >= STALL_TIMEOUT_MS;
+  return withRetry(work, { operationName: "the restore", signal, hasExpired });
+}
+
+type ChangeCounts = Record<"added" | "changed" | "deleted", number>;
 
 class RestoreRun {
   readonly #options: RunOptions;
@@ -176,6 +223,10 @@ class RestoreRun {
    */
   readonly #omissions: Set<Omission>;
   #entryCount: number | undefined;
+  readonly #counts: ChangeCounts = { added: 0, changed: 0, deleted: 0 };
+  /** The last key in `#counts`. After an outage, the writes up to it may be repeated. */
+  #countedKey: Uint8Array = EMPTY;
+  #progressAt = performance.now();
 
   constructor(options: RunOptions) {
     const { backup, chain, source: range, signal } = options;
@@ -209,9 +260,9 @@ class RestoreRun {
   }
 
   /** Counts the changes that `--replace` would make. */
-  async preview(): Promise<Record<"added" | "changed" | "deleted", number>> {
+  async preview(): Promise<ChangeCounts> {
     const { values: { replace, resume } } = this.#options.args;
-    const differences = await compareEntries(this.#expectedPages("inspected"), this.#actualPages());
+    const differences = await this.#compare("inspected");
     const count = (kind: "missing" | "changed" | "extra"): number => differences.get(kind)?.count ?? 0;
     const [added, changed, deleted] = [count("missing"), count("changed"), count("extra")];
     if (replace !== true && (changed + deleted > 0 || (resume !== true && added !== this.#entryCount))) {
@@ -244,6 +295,16 @@ class RestoreRun {
     }
   }
 
+  #compare(progressLabel: string): Promise<Differences> {
+    return this.#retry(() => compareEntries(this.#expectedPages(progressLabel), this.#actualPages()));
+  }
+
+  /** Waits through an outage. Every step can be repeated, because it starts from the target's current data. */
+  #retry<T>(work: () => Promise<T>): Promise<T> {
+    this.#progressAt = performance.now();
+    return retryRestore(work, { signal: this.#options.signal, progressAt: () => this.#progressAt });
+  }
+
   #actualPages(): SortedPages {
     const { client, target, signal } = this.#options;
     return scanWithGcBarrier(client, target, { signal });
@@ -270,7 +331,7 @@ class RestoreRun {
 
   /** Throws unless the target is a subset of the restored state, so that resuming only adds entries. */
   async #assertTargetIsSubset(): Promise<void> {
-    const differences = await compareEntries(this.#expectedPages("inspected"), this.#actualPages());
+    const differences = await this.#compare("inspected");
     differences.delete("missing");
     if (differences.size === 0) return;
     throw new InputError(
@@ -281,8 +342,8 @@ class RestoreRun {
     );
   }
 
-  /** Restores and verifies the target. Returns the number of puts and deletes. */
-  async write(): Promise<number> {
+  /** Restores and verifies the target. */
+  async write(): Promise<ChangeCounts> {
     const { client, args, chain: { toTs }, signal } = this.#options;
     if (args.values.resume === true) await this.#assertTargetIsSubset();
     const resume = `resume with --until ${toTs} ${args.values.replace === true ? "--replace" : "--resume"}`;
@@ -291,11 +352,14 @@ class RestoreRun {
         formatTime(toTs)
       }; if interrupted, ${resume})`,
     );
-    let writes = 0;
     try {
-      for await (const count of commitPages(client, this.#diffWrites(), { signal })) writes += count;
-      const differences = await compareEntries(this.#expectedPages("compared"), this.#actualPages());
-      if (differences.size === 0) return writes;
+      await this.#retry(async () => {
+        for await (const _ of commitPages(client, this.#diffWrites(), { signal })) {
+          this.#progressAt = performance.now();
+        }
+      });
+      const differences = await this.#compare("compared");
+      if (differences.size === 0) return this.#counts;
       throw new Error(
         `The target differs from the backup: ${formatDifferences(differences)}; ${CONCURRENT_WRITE_MESSAGE}`,
       );
@@ -325,11 +389,17 @@ class RestoreRun {
             `The target has ${formatBytes(actual.key, args.keyEncoding)}: ${CONCURRENT_WRITE_MESSAGE}`,
           );
         }
-        if (expected === undefined) return [{ key: copyBytes(actual.key), value: undefined }];
-        return [{ key: copyBytes(expected.key), value: copyBytes(expected.value) }];
+        const key = copyBytes(expected === undefined ? actual.key : expected.key);
+        if (compareBytes(key, this.#countedKey) > 0) {
+          this.#counts[expected === undefined ? "deleted" : actual === undefined ? "added" : "changed"]++;
+          this.#countedKey = key;
+        }
+        return [{ key, value: expected && copyBytes(expected.value) }];
       });
     }
   }
 }
 
+const NOT_EMPTY_HINT = "so pass --to-prefix to restore elsewhere, --replace to overwrite and delete it, " +
+  "or --resume after an interrupted restore";
 const CONCURRENT_WRITE_MESSAGE = "another client wrote to the range during the restore";

@@ -2,17 +2,21 @@
 // Resolves `--until` to a timestamp and selects the files needed to restore to it.
 
 import { physicalMsOf, type Timestamp, timestampOf } from "../../mod.ts";
+import { contains, type KeyRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
 import { formatTime, parseDuration } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
-import type { Catalog } from "./catalog.ts";
-import { findIntactChain } from "./files.ts";
+import { type Catalog, formatChoice } from "./catalog.ts";
+import { findIntactChain, readEntries } from "./files.ts";
 import { formatGap, gapsAfter } from "./gaps.ts";
 import type { Backup, Manifest } from "./manifest.ts";
-import { MANIFEST_FILE, TAIL_FILE } from "./names.ts";
+import { MANIFEST_FILE } from "./names.ts";
+import { commitTsOf } from "./payloads.ts";
+import { BackupFileError } from "./segment.ts";
 import {
   type CorruptionsByFile,
+  filesOfChain,
   findChain,
   formatWindows,
   latestTs,
@@ -25,6 +29,18 @@ import {
 export interface RestorePoint {
   readonly backup: Backup;
   readonly ts: Timestamp;
+}
+
+/** Returns the only history, or any if all restore `target` from the same files, as before their fork. */
+export function chooseHistory(histories: readonly [Catalog, ...Catalog[]], target: RestoreTarget): Catalog {
+  const chains = new Set(histories.map(({ manifest }) => {
+    const chain = findChain(manifest, resolveTimestamp(target, manifest));
+    return chain && `${chain.toTs} ${filesOfChain(chain).map(({ name }) => name)}`;
+  }));
+  if (histories.length === 1 || (chains.size === 1 && !chains.has(undefined))) return histories[0];
+  throw new InputError(
+    formatChoice(histories, "Nothing is written; pass --history to choose one").join("\n"),
+  );
 }
 
 /** Throws unless the backup covers `target`. With `ignoresGaps`, an incomplete log is only a warning. */
@@ -45,7 +61,7 @@ export function resolveRestorePoint(
   const ts = resolveTimestamp(target, manifest);
   const fallbackHint = formatFallbackHint(catalog, { ts, corruptions });
   // If the tail is corrupt, "latest" would silently restore an older state.
-  if (target === "latest" && corruptions.has(TAIL_FILE)) {
+  if (target === "latest" && catalog.tailError !== undefined) {
     throw new InputError([...messages, fallbackHint].join("\n"));
   }
 
@@ -77,7 +93,7 @@ export function resolveRestorePoint(
 
 /**
  * Verifies the files of a restore. Falling back to an older snapshot requires `skipCorrupt`, because the log
- * after it may be unverified.
+ * after it may be unconfirmed.
  */
 export async function verifyChain(
   { backup, ts }: RestorePoint,
@@ -96,6 +112,40 @@ export async function verifyChain(
   for (const message of messages) warn(message);
   console.error(`(starting from the older snapshot of ${formatTime(chain.fromTs)})`);
   return chain;
+}
+
+/** The commits that may have happened after a wall-clock time, although their timestamps are not later. */
+export interface MarginCommits {
+  readonly commits: number;
+  /** The last timestamp that excludes them. */
+  readonly excludingTs: Timestamp;
+}
+
+/** Finds the commits to `range` within {@linkcode TSO_MARGIN_MS} before a restore point. */
+export async function findMarginCommits(
+  { backup, ts }: RestorePoint,
+  { range, signal }: { readonly range: KeyRange; readonly signal: AbortSignal },
+): Promise<MarginCommits | undefined> {
+  const sinceTs = timestampOf(physicalMsOf(ts) - TSO_MARGIN_MS);
+  const commitTimes = new Set<bigint>();
+  for (const log of backup.manifest.logs.filter(({ fromTs, toTs }) => toTs >= sinceTs && fromTs < ts)) {
+    try {
+      for await (const page of readEntries(backup, [log], { untilTs: ts, signal })) {
+        for (const { key, value } of page) {
+          const commitTs = commitTsOf(value);
+          if (commitTs >= sinceTs && commitTs <= ts && contains(range, key)) commitTimes.add(commitTs);
+        }
+      }
+    } catch (error) {
+      // The log precedes the snapshot that is restored; the files of the restore itself are intact.
+      if (!(error instanceof BackupFileError)) throw error;
+      warn(`could not look for commits just before this time: ${error.message}`);
+    }
+  }
+  const [firstTs] = commitTimes;
+  return firstTs === undefined
+    ? undefined
+    : { commits: commitTimes.size, excludingTs: firstTs - 1n as Timestamp };
 }
 
 /** Formats a hint with the last restorable timestamp before `ts`, given the corruptions and gaps. */
@@ -142,6 +192,11 @@ function resolveTimestamp(target: RestoreTarget, manifest: Manifest): Timestamp 
     timestampOf(BigInt(Math.max(0, target)), MAX_LOGICAL);
 }
 
+/**
+ * How far a timestamp can trail the wall clock. PD advances the physical part every 50 ms
+ * (`defaultTSOUpdatePhysicalInterval` in its `server/config/config.go`, v8.5.7), and a step can be late.
+ */
+export const TSO_MARGIN_MS = 100;
 const UNTIL_FORMATS =
   "a time with its zone such as 2026-01-31T14:05:00Z, an age such as 10m, a TSO timestamp, or latest";
 const ISO_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(?:Z|UTC|([+-]\d\d):?(\d\d)?)$/;

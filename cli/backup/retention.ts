@@ -5,20 +5,19 @@ import { warn } from "../terminal/log.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { verifyFiles } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";
-import { filesOf, type SnapshotFile } from "./manifest.ts";
-import { TAIL_FILE } from "./names.ts";
+import { type Backup, filesOf, type Manifest, type SnapshotFile, tailOf } from "./manifest.ts";
 
 /**
- * Applies the retention policy. Files older than a snapshot are deleted only after that snapshot has been
- * verified.
+ * The retention policy. Files older than a snapshot expire when that snapshot is old enough by both PD's clock
+ * and the local one, and has been verified.
  */
 export class Retention {
-  readonly #backup: BackupDirectory;
+  readonly #backup: Backup;
   readonly #retentionMs: number;
   /** Timestamps of the snapshots that failed verification. */
   readonly corruptSnapshots: Set<bigint> = new Set();
 
-  constructor(backup: BackupDirectory, retentionMs: number) {
+  constructor(backup: Backup, retentionMs: number) {
     this.#backup = backup;
     this.#retentionMs = retentionMs;
   }
@@ -27,43 +26,48 @@ export class Retention {
     return this.#oldestRetainedSnapshot() !== undefined;
   }
 
-  /** Deletes expired files. Works offline and on a full disk. */
-  async apply(signal: AbortSignal): Promise<void> {
-    for (let oldestSnapshot; (oldestSnapshot = this.#oldestRetainedSnapshot()) !== undefined;) {
-      const corruptions = await verifyFiles(
-        this.#backup,
-        filesOf({ snapshots: [oldestSnapshot], logs: [] }),
-        { signal },
-      );
-      if (corruptions.size === 0) return await this.#deleteBefore(oldestSnapshot);
+  /** Returns the files to keep; undefined if none has expired. */
+  async plan(signal?: AbortSignal): Promise<Pick<Manifest, "snapshots" | "logs"> | undefined> {
+    for (let oldest; (oldest = this.#oldestRetainedSnapshot()) !== undefined;) {
+      const corruptions = await verifyFiles(this.#backup, filesOf({ snapshots: [oldest], logs: [] }), {
+        signal,
+      });
+      if (corruptions.size === 0) return filesFrom(this.#backup.manifest, oldest.ts);
       for (const { message } of corruptions.values()) warn(`${message}; the previous snapshot is kept`);
-      this.corruptSnapshots.add(oldestSnapshot.ts);
+      this.corruptSnapshots.add(oldest.ts);
     }
+    return undefined;
+  }
+
+  /** Deletes the expired files of the same backup. Works offline and on a full disk. */
+  async apply(backup: BackupDirectory, signal: AbortSignal): Promise<void> {
+    const ts = (await this.plan(signal))?.snapshots[0]?.ts;
+    if (ts === undefined) return;
+    // On a full disk the manifest can be written only after the deletion.
+    const isSaved = await backup.save(filesFrom(backup.manifest, ts)).then(() => true, () => false);
+    await backup.remove((file) => file.type === "log" ? file.toTs <= ts : file.ts < ts);
+    if (!isSaved) await backup.save();
   }
 
   /** The newest snapshot that covers the retention period; undefined if no older file can be deleted. */
   #oldestRetainedSnapshot(): SnapshotFile | undefined {
     const { manifest } = this.#backup;
     const { snapshots, logs: [log], checkpointTs } = manifest;
-    const oldestSnapshot = snapshots.findLast(({ ts }) =>
+    const oldest = snapshots.findLast(({ ts, createdMs = physicalMsOf(ts) }) =>
       ts <= checkpointTs && physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#retentionMs &&
+      Math.max(0, Date.now() - createdMs) >= this.#retentionMs &&
       !this.corruptSnapshots.has(ts) && gapsAfter(manifest, ts).every(({ fromTs }) => fromTs >= ts)
     );
-    if (oldestSnapshot === undefined) return undefined;
-    const hasOlderLog = log !== undefined && log.name !== TAIL_FILE && log.toTs <= oldestSnapshot.ts;
-    return oldestSnapshot !== snapshots[0] || hasOlderLog ? oldestSnapshot : undefined;
+    if (oldest === undefined) return undefined;
+    const hasOlderLog = log !== undefined && log !== tailOf(manifest) && log.toTs <= oldest.ts;
+    return oldest !== snapshots[0] || hasOlderLog ? oldest : undefined;
   }
+}
 
-  async #deleteBefore({ ts }: SnapshotFile): Promise<void> {
-    const backup = this.#backup;
-    const { snapshots, logs } = backup.manifest;
-    const retainedFiles = {
-      snapshots: snapshots.filter((snapshot) => snapshot.ts >= ts),
-      logs: logs.filter(({ name, toTs }) => toTs > ts || name === TAIL_FILE),
-    };
-    // On a full disk the manifest can be written only after the deletion.
-    const isSaved = await backup.save(retainedFiles).then(() => true, () => false);
-    await backup.remove((file) => file.type === "log" ? file.toTs <= ts : file.ts < ts);
-    if (!isSaved) await backup.save();
-  }
+/** The snapshot at `ts` and everything after it. */
+function filesFrom(manifest: Manifest, ts: bigint): Pick<Manifest, "snapshots" | "logs"> {
+  return {
+    snapshots: manifest.snapshots.filter((snapshot) => snapshot.ts >= ts),
+    logs: manifest.logs.filter((log) => log.toTs > ts || log === tailOf(manifest)),
+  };
 }

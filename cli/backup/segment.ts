@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Segments, the container format of all format 2 data files: a header and checksummed frames. See
+// Segments, the container format of all data files since format 2: a header and checksummed frames. See
 // docs/production/backup-format.md.
 
 import { createHash } from "node:crypto";
@@ -33,7 +33,8 @@ export class BackupFileError extends InputError {
 /** Writes a file under a temporary name, until it is published. */
 export class SegmentWriter {
   readonly #handle: FileHandle;
-  readonly #hash = createHash("sha256");
+  #hash = createHash("sha256");
+  #synced = { bytes: 0, hash: this.#hash.copy() };
   #path: string;
   #isPublished = false;
   bytes = 0;
@@ -83,8 +84,16 @@ export class SegmentWriter {
       this.#handle.stat(),
       stat(this.#path).catch(() => undefined),
     ]);
-    if (pathStat?.ino === handleStat.ino && pathStat.size === this.bytes) return;
-    throw new Error(`"${this.#path}" was deleted or modified while the backup was writing it`);
+    if (pathStat?.ino !== handleStat.ino || pathStat.size !== this.bytes) {
+      throw new Error(`"${this.#path}" was deleted or modified while the backup was writing it`);
+    }
+    this.#synced = { bytes: this.bytes, hash: this.#hash.copy() };
+  }
+
+  /** Discards the frames after the last {@linkcode sync}. */
+  async rewind(): Promise<void> {
+    await this.#handle.truncate(this.#synced.bytes);
+    [this.bytes, this.#hash] = [this.#synced.bytes, this.#synced.hash.copy()];
   }
 
   /** Renames the file to its final path, atomically and durably. */
@@ -211,5 +220,5 @@ const KIND_BY_CODE: ReadonlyMap<number | undefined, SegmentFrame["kind"]> = new 
   (Object.keys(FRAME_TYPE_CODES) as SegmentFrame["kind"][]).map((kind) => [FRAME_TYPE_CODES[kind], kind]),
 );
 const FRAME_HEADER_BYTES = 9;
-const CHECKSUM_BYTES = 16;
+export const CHECKSUM_BYTES = 16;
 const CHUNK_BYTES = 1 << 19;

@@ -2,22 +2,17 @@
 // Writes a snapshot as numbered part files, followed by an index file that lists them. An interrupted
 // snapshot resumes after its last complete part.
 
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import type { Client, Entry, Timestamp } from "../../mod.ts";
-import { contains, keyAfter } from "../../src/bytes/key_range.ts";
+import { keyAfter } from "../../src/bytes/key_range.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
-import { warn } from "../terminal/log.ts";
 import { formatMegabytes, StatusLine } from "../terminal/progress.ts";
-import { compareEntries, formatDifferences, type SortedPages } from "../transfer/compare.ts";
 import { splitIntoChunks } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
-import { findIntactChain, readEntries } from "./files.ts";
-import { gapsAfter } from "./gaps.ts";
-import { type Backup, type BackupFile, type Gap, type SnapshotFile, totalBytesOf } from "./manifest.ts";
-import { partName, snapshotName } from "./names.ts";
+import { type BackupFile, type SnapshotFile, totalBytesOf } from "./manifest.ts";
+import { fileIdOf, parseFileName, partName, snapshotName } from "./names.ts";
 import { BLOCK_BYTES, encodeEntries, encodeHeader, encodeJson } from "./payloads.ts";
-import { RestoredState } from "./restored_state.ts";
 import { withRetry } from "./retrying.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
@@ -68,23 +63,16 @@ export class SnapshotWriter {
   }
 
   /** Makes the snapshot restorable. */
-  async commit({ isChecked }: Pick<SnapshotFile, "isChecked">): Promise<void> {
+  async commit({ isConfirmed, previous }: Pick<SnapshotFile, "isConfirmed" | "previous">): Promise<void> {
     const { backup } = this.#options;
-    const [ts, name, { parts }] = [this.#ts, snapshotName(this.#ts), this];
-    const path = join(backup.directory, name);
+    const content = { ts: this.#ts, parts: this.parts, isConfirmed, previous, createdMs: Date.now() };
     await backup.lock.assertHeld();
-    const header = encodeHeader(backup.manifest, { type: "snapshot", ts, isChecked, parts });
-    const writer = await SegmentWriter.create(path, header);
-    await writer.publish(path).finally(() => writer.close());
-    const snapshot = {
-      name,
-      bytes: writer.bytes,
-      sha256: writer.sha256,
-      entries: this.#entries,
-      ts,
-      parts,
-      isChecked,
-    };
+    const header = encodeHeader(backup.manifest, { type: "snapshot", ...content });
+    const writer = await SegmentWriter.create(join(backup.directory, snapshotName(this.#ts)), header);
+    const { bytes, sha256 } = writer;
+    const name = snapshotName(this.#ts, fileIdOf(sha256));
+    await writer.publish(join(backup.directory, name)).finally(() => writer.close());
+    const snapshot = { name, bytes, sha256, entries: this.#entries, ...content };
     await backup.save({ snapshots: [...backup.manifest.snapshots, snapshot], pendingTs: undefined });
   }
 
@@ -92,13 +80,17 @@ export class SnapshotWriter {
     return this.parts.reduce((sum, { entries }) => sum + entries, 0);
   }
 
+  /** Adopts the intact parts that continue each other. Their names sort by index. */
   async #resume(): Promise<void> {
-    while (this.#start !== undefined) {
-      this.#options.signal.throwIfAborted();
-      const { file, header, end } = await scanSegment(this.#path);
-      if (
-        end === undefined || file.sha256 === "" || header?.barrier !== this.#options.backup.manifest.barrier
-      ) return;
+    const { backup: { directory, manifest }, signal } = this.#options;
+    for (const name of (await readdir(directory)).sort()) {
+      const { type, ts } = parseFileName(name) ?? {};
+      if (type !== "part" || ts !== this.#ts || this.#start === undefined) continue;
+      signal.throwIfAborted();
+      const { file, header, end } = await scanSegment(join(directory, name));
+      const isNext = header?.type === "part" && header.barrier === manifest.barrier &&
+        header.index === this.parts.length && (header.previous ?? "") === this.#previous;
+      if (!isNext || end === undefined || file.sha256 === "") continue;
       this.parts.push(file);
       this.#start = end.start;
     }
@@ -143,11 +135,16 @@ export class SnapshotWriter {
   }
 
   async #openPart(): Promise<OpenPart> {
-    const { manifest, lock } = this.#options.backup;
+    const { directory, manifest, lock } = this.#options.backup;
     await lock.assertHeld();
-    const header = encodeHeader(manifest, { type: "part", ts: this.#ts, index: this.parts.length });
+    const header = encodeHeader(manifest, {
+      type: "part",
+      ts: this.#ts,
+      index: this.parts.length,
+      previous: this.#previous,
+    });
     return {
-      writer: await SegmentWriter.create(this.#path, header),
+      writer: await SegmentWriter.create(join(directory, partName(this.#ts, this.parts.length)), header),
       openedAt: performance.now(),
       entries: 0,
     };
@@ -157,11 +154,12 @@ export class SnapshotWriter {
     const { writer, entries } = this.#part ??= await this.#openPart();
     await writer.append("end", encodeJson({ start: this.#start }));
     await this.#options.backup.lock.assertHeld();
-    await writer.publish(this.#path);
+    const name = partName(this.#ts, this.parts.length, fileIdOf(writer.sha256));
+    await writer.publish(join(this.#options.backup.directory, name));
     this.#part = undefined;
     await writer.close();
     this.parts.push({
-      name: partName(this.#ts, this.parts.length),
+      name,
       bytes: writer.bytes,
       sha256: writer.sha256,
       entries,
@@ -169,66 +167,10 @@ export class SnapshotWriter {
     await this.#options.onProgress();
   }
 
-  get #path(): string {
-    return join(this.#options.backup.directory, partName(this.#ts, this.parts.length));
+  /** The ID of the last complete part. */
+  get #previous(): string {
+    return parseFileName(this.parts.at(-1)?.name ?? "")?.id ?? "";
   }
 }
-
-export interface SnapshotCheck {
-  /** The snapshot matched the replayed log over the whole range. */
-  readonly isChecked: boolean;
-  /** The mismatch, and the timestamp of the base snapshot. */
-  readonly mismatch?: Pick<Gap, "fromTs" | "detail"> | undefined;
-}
-
-/**
- * Compares a new snapshot with the previous one plus the replayed log, to detect writes that bypassed the
- * change feed. Waits for the log to reach the snapshot, then reads both from disk in bounded memory.
- */
-export async function checkSnapshot(
-  backup: Backup,
-  { ts, parts }: { readonly ts: Timestamp; readonly parts: readonly BackupFile[] },
-  { signal, onProgress }: { readonly signal: AbortSignal; readonly onProgress: () => void },
-): Promise<SnapshotCheck> {
-  const gapsSince = (fromTs: Timestamp): Gap[] =>
-    gapsAfter(backup.manifest, fromTs).filter((gap) => gap.fromTs < ts);
-  // If a gap affects only a key range, the keys outside it can still be compared.
-  const isComparable = (fromTs: Timestamp): boolean =>
-    gapsSince(fromTs).every(({ range }) => range !== undefined);
-  const previousSnapshot = backup.manifest.snapshots.at(-1);
-  if (previousSnapshot === undefined || !isComparable(previousSnapshot.ts)) return { isChecked: false };
-  while (backup.manifest.checkpointTs < ts) {
-    await delay(POLL_MS);
-    signal.throwIfAborted();
-  }
-  const files = { directory: backup.directory, manifest: { ...backup.manifest, gaps: [] } };
-  const { chain, corruptions: errors } = await findIntactChain(files, ts, { signal });
-  for (const { message } of errors.values()) warn(message);
-  if (chain === undefined || !isComparable(chain.fromTs)) return { isChecked: false };
-
-  const excludedRanges = gapsSince(chain.fromTs).flatMap(({ range }) => range ?? []);
-  async function* filterComparable(pages: SortedPages): SortedPages {
-    for await (const page of pages) {
-      onProgress();
-      yield page.filter(({ key }) => !excludedRanges.some((range) => contains(range, key)));
-    }
-  }
-  const state = new RestoredState(files, { chain, range: backup.manifest.range, signal });
-  try {
-    await state.load();
-    const differences = await compareEntries(
-      filterComparable(state.pages()),
-      filterComparable(readEntries(backup, parts, { signal })),
-    );
-    if (differences.size === 0) return { isChecked: excludedRanges.length === 0 };
-    const detail = `in the snapshot: ${formatDifferences(differences)}`.slice(0, MAX_DETAIL_LENGTH);
-    return { isChecked: false, mismatch: { fromTs: chain.fromTs, detail } };
-  } finally {
-    state.close();
-  }
-}
-
-const POLL_MS = 25;
-const MAX_DETAIL_LENGTH = 300;
 
 const MAX_PART_BYTES = 64_000_000;

@@ -1,7 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-// Updates the backup's registration in PD, and derives log gaps from the records there.
+// Keeps the backup's registration in PD, and derives gaps from it. PD and the directory each remember how far
+// the backup got, so either one reveals that the other was put back to an earlier state.
+//
+// Before each checkpoint C, `sync()` registers `seenTs` >= C and the last durable checkpoint. So normally
+//
+//   registered checkpointTs <= the directory's checkpoint <= registered seenTs
+//
+// and a run starts in one of these states:
+//
+// - in step: the directory's checkpoint is one of the two registered timestamps, or the backup has never
+//   registered (a new one, or format 1).
+// - source reverted: `seenTs` is below the checkpoint, so the cluster has lost commits that the log has. A gap
+//   starts at the checkpoint. This can also happen during a run, so every sync checks for it.
+// - directory outdated: anything else, as when an older copy is continued. Gaps that it missed start at its
+//   checkpoint. It may even be a copy of another history, so its last state is compared with the cluster's.
+//
+// If both were put back together, they are in step. That is a fork, which only a copy can show (lineage.ts).
+//
+// Gaps have two sources in PD: the records of range deletions, which are removed once the directory has their
+// gap, and the latest gap in the registration, for an outdated directory.
 
-import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
+import { type Client, TikvError, type Timestamp, timestampOf } from "../../mod.ts";
 import {
   type BackupRegistration,
   BackupRegistry,
@@ -9,22 +28,22 @@ import {
 } from "../../src/admin/backup_registry.ts";
 import { warn } from "../terminal/log.ts";
 import type { BackupDirectory } from "./directory.ts";
+import { confirmCheckpoint } from "./confirmation.ts";
 import { formatGap, mergeGapRecords } from "./gaps.ts";
 import { filesOf, type Gap } from "./manifest.ts";
 import { isFormat1 } from "./names.ts";
 import { withRetry } from "./retrying.ts";
+import { findChain, latestTs } from "./windows.ts";
 
-/**
- * Detects range deletions, and detects if the source cluster or the backup directory was reverted to an
- * earlier state.
- */
+type SourceState = "in step" | "source reverted" | "directory outdated";
+
 export class SourceMonitor {
   readonly #client: Client;
   readonly #backup: BackupDirectory;
   readonly #registry: BackupRegistry;
   readonly #barrierTtlMs: number;
   /** The last high-water mark (`seenTs`) that PD acknowledged; 0 before the backup is registered. */
-  #highWaterTs: Timestamp;
+  #highWaterTs = 0n as Timestamp;
   /** The latest gap registered in PD. Retention may already have removed its record from the directory. */
   #registeredGap: BackupRegistration["gap"];
   #pendingSync: Promise<unknown> = Promise.resolve();
@@ -39,8 +58,18 @@ export class SourceMonitor {
     this.#backup = backup;
     this.#registry = new BackupRegistry(client.pd.storage);
     this.#barrierTtlMs = barrierTtlMs;
-    const isRegistered = filesOf(backup.manifest).some(({ name }) => !isFormat1(name));
-    this.#highWaterTs = isRegistered ? backup.manifest.checkpointTs : 0n as Timestamp;
+  }
+
+  /** The first sync of a run. It overwrites the registration only after saving every gap derived from it. */
+  async start(signal: AbortSignal): Promise<void> {
+    const { manifest } = this.#backup;
+    const isRegistered = filesOf(manifest).some(({ name }) => !isFormat1(name));
+    if (isRegistered) this.#highWaterTs = manifest.checkpointTs;
+    await withRetry(async () => {
+      const { current, nowTs } = await this.#readRecords(signal);
+      if (this.#stateOf(current) === "directory outdated") await this.#compareCheckpoint(nowTs, signal);
+    }, { operationName: "the backup", signal });
+    await this.sync(manifest.checkpointTs, signal);
   }
 
   /**
@@ -69,6 +98,16 @@ export class SourceMonitor {
     await this.sync(this.#highWaterTs, signal);
   }
 
+  /** Records a gap that ends at the current timestamp, even during shutdown. */
+  async recordUntilNow(gap: Omit<Gap, "toTs">, signal: AbortSignal): Promise<void> {
+    const { pendingTs = 0n } = this.#backup.manifest;
+    const endTs = latestTs(this.#backup.manifest);
+    const toTs = await this.#client.pd.timestamp().catch(() =>
+      (pendingTs > endTs ? pendingTs : endTs) + 1n as Timestamp
+    );
+    await this.record({ ...gap, toTs }, signal);
+  }
+
   /**
    * Publishes the last checkpoint to PD. Errors are ignored, because an older checkpoint only makes range
    * deletions more conservative.
@@ -89,17 +128,7 @@ export class SourceMonitor {
     barrierTtlMs: number = this.#barrierTtlMs,
   ): Promise<void> {
     const { barrier: name } = this.#backup.manifest;
-    const [current, deletions, nowTs] = await Promise.all([
-      this.#registry.get(name, { signal }),
-      this.#registry.listDeletions(name, { signal }),
-      this.#client.pd.timestamp({ signal }),
-    ]);
-    this.#registeredGap = current?.gap;
-    await this.#saveGaps([
-      ...this.#detectRollback(current, nowTs),
-      ...this.#findMissedGaps(current, { deletions, nowTs }),
-    ]);
-    this.isDeleting = deletions.some(({ untilTs }) => untilTs > nowTs);
+    const { current, deletions, nowTs } = await this.#readRecords(signal);
     const seenTs = [readTs, current?.seenTs ?? readTs, this.#highWaterTs].reduce((a, b) => a > b ? a : b);
     const previousRegistration = await this.#putRegistration({ seenTs, barrierTtlMs, signal });
     // The cluster may also have been reverted between the read and the write of the registration.
@@ -114,8 +143,51 @@ export class SourceMonitor {
     }
   }
 
+  /** Reads the records in PD, and saves the gaps that they show. */
+  async #readRecords(signal: AbortSignal): Promise<
+    { current: BackupRegistration | undefined; deletions: readonly DeletionRecord[]; nowTs: Timestamp }
+  > {
+    const { barrier: name } = this.#backup.manifest;
+    const [current, deletions, nowTs] = await Promise.all([
+      this.#registry.get(name, { signal }),
+      this.#registry.listDeletions(name, { signal }),
+      this.#client.pd.timestamp({ signal }),
+    ]);
+    this.#registeredGap = current?.gap;
+    await this.#saveGaps([
+      ...this.#detectRollback(current, nowTs),
+      ...this.#findMissedGaps(current, { deletions, nowTs }),
+    ]);
+    this.isDeleting = deletions.some(({ untilTs }) => untilTs > nowTs);
+    return { current, deletions, nowTs };
+  }
+
+  #stateOf(current: BackupRegistration | undefined): SourceState {
+    if ((current?.seenTs ?? 0n) < this.#highWaterTs) return "source reverted";
+    const { checkpointTs } = this.#backup.manifest;
+    const isInStep = current === undefined || [current.checkpointTs, current.seenTs].includes(checkpointTs);
+    return isInStep ? "in step" : "directory outdated";
+  }
+
+  /** Records a gap unless the cluster had, at the directory's checkpoint, the state that the log describes. */
+  async #compareCheckpoint(nowTs: Timestamp, signal: AbortSignal): Promise<void> {
+    const { manifest } = this.#backup;
+    const { checkpointTs: fromTs } = manifest;
+    // If the next commit would not be restorable anyway, a snapshot follows.
+    if (findChain(manifest, fromTs) === undefined) return;
+    if (manifest.gaps.some((gap) => gap.fromTs === fromTs)) return;
+    try {
+      const { isConfirmed, mismatch } = await confirmCheckpoint(this.#backup, this.#client, { signal });
+      const detail = mismatch?.detail ?? "they could not be compared";
+      if (!isConfirmed) await this.#saveGaps([{ cause: "diverged", fromTs, toTs: nowTs, detail }]);
+    } catch (error) {
+      // The run reports that GC has passed the checkpoint.
+      if (!TikvError.is(error) || error.kind !== "snapshot-too-old") throw error;
+    }
+  }
+
   #detectRollback(current: BackupRegistration | undefined, nowTs: Timestamp): Gap[] {
-    if ((current?.seenTs ?? 0n) >= this.#highWaterTs) return [];
+    if (this.#stateOf(current) !== "source reverted") return [];
     const { checkpointTs: fromTs } = this.#backup.manifest;
     return [{ cause: "source-reverted", fromTs, toTs: nowTs > fromTs ? nowTs : fromTs + 1n as Timestamp }];
   }

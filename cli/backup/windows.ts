@@ -57,26 +57,26 @@ export function findCoverageGaps(
   );
 }
 
-/** Returns the intervals not yet verified against a snapshot. They may lack writes that bypassed the log. */
-export function unverifiedWindows(
+/** Returns the intervals that no snapshot has confirmed. They may lack writes that bypassed the log. */
+export function unconfirmedWindows(
   { snapshots, gaps }: Omit<BackupFiles, "logs">,
   windows: readonly TimestampWindow[],
 ): TimestampWindow[] {
-  const verified = snapshots.flatMap(({ ts: toTs, isChecked }, index): TimestampWindow[] => {
+  const confirmed = snapshots.flatMap(({ ts: toTs, isConfirmed }, index): TimestampWindow[] => {
     const previousTs = snapshots[index - 1]?.ts ?? toTs;
-    // If there is a gap since the previous listed snapshot, this one was verified against a snapshot that is
-    // missing from the directory. Only its own timestamp then counts as verified.
+    // If there is a gap since the previous listed snapshot, this one was compared with a snapshot that is
+    // missing from the directory. Only its own timestamp then counts as confirmed.
     const hasGap = gapsAfter({ gaps }, previousTs).some(({ fromTs }) => fromTs < toTs);
-    return isChecked ? [{ fromTs: hasGap ? toTs : previousTs, toTs }] : [];
+    return isConfirmed ? [{ fromTs: hasGap ? toTs : previousTs, toTs }] : [];
   });
   return windows.flatMap(({ fromTs, toTs }) => {
-    const unverified: TimestampWindow[] = [];
-    for (const interval of verified) {
+    const unconfirmed: TimestampWindow[] = [];
+    for (const interval of confirmed) {
       if (interval.toTs < fromTs || interval.fromTs > toTs) continue;
-      if (interval.fromTs > fromTs) unverified.push({ fromTs, toTs: interval.fromTs - 1n as Timestamp });
+      if (interval.fromTs > fromTs) unconfirmed.push({ fromTs, toTs: interval.fromTs - 1n as Timestamp });
       fromTs = interval.toTs + 1n as Timestamp;
     }
-    return fromTs <= toTs ? [...unverified, { fromTs, toTs }] : unverified;
+    return fromTs <= toTs ? [...unconfirmed, { fromTs, toTs }] : unconfirmed;
   });
 }
 

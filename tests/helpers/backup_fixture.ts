@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import { findBackup, readBackup } from "../../cli/backup/catalog.ts";
+import { findBackup, readBackup, readHistories } from "../../cli/backup/catalog.ts";
 import type { Manifest } from "../../cli/backup/manifest.ts";
 import { restorableWindows } from "../../cli/backup/windows.ts";
 import { type Client, connect, Rpc, type Timestamp } from "../../mod.ts";
@@ -13,7 +13,9 @@ import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts"
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import { type CliResult, temporaryFiles, tikv } from "./command_line.ts";
-import { readFile, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { type Clock, systemClock } from "../../src/async/time/clock.ts";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 
 /** A running CLI. Disposing of it kills it. */
@@ -167,6 +169,30 @@ export async function deleteRangeDirectly(client: Client, prefix: string): Promi
   await client.plan(Rpc.kvDeleteRange, {})
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()
     .run();
+}
+
+/** Copies as the off-site recipe does: adds and overwrites files, and deletes none. */
+export async function upload(
+  directory: string,
+  offsite: string,
+  isCopied: (name: string) => boolean = () => true,
+): Promise<void> {
+  await mkdir(offsite, { recursive: true });
+  for (const name of (await readdir(directory)).sort()) {
+    if (name.startsWith(".") || !isCopied(name)) continue;
+    await cp(join(directory, name), join(offsite, name), { recursive: true });
+  }
+}
+
+/** The `--history` IDs of a directory, newest first. */
+export async function historyIds(directory: string): Promise<string[]> {
+  return (await readHistories(directory)).map(({ id }) => id);
+}
+
+/** A clock for a playground's PD, whose wall time can jump. */
+export function jumpingClock(): Clock & { offsetMs: number } {
+  const clock = { ...systemClock, offsetMs: 0, wallNow: (): number => Date.now() + clock.offsetMs };
+  return clock;
 }
 
 /** Flips one bit of a file, at a fraction of its length. */

@@ -370,7 +370,7 @@ export const OWN: readonly KnownBug[] = [
     from: "f15b5da",
     patches: [{
       file: "cli/backup/source_monitor.ts",
-      text: "if ((current?.seenTs ?? 0n) >= this.#highWaterTs) return [];",
+      text: 'if (this.#stateOf(current) !== "source reverted") return [];',
       replacement: "if (true) return [];",
     }],
     caughtBy: {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Injects cluster, process and file faults in random order. Every restore must match a model or fail with an
-// error that explains why. Runs on the playground, or on the TiKV in TIKV_CLUSTER_DIR, whose servers it
-// restarts. TIKV_SEED sets the seed, and TIKV_BACKUP_ROUNDS how often each fault is injected.
+// Injects cluster, process, clock and file faults in random order. Every restore, also from an off-site copy,
+// must match a model or fail with an error that explains why. Runs on the playground, or on the TiKV in
+// TIKV_CLUSTER_DIR, whose servers it restarts and whose clock it advances by hours.
+// TIKV_SEED sets the seed, and TIKV_BACKUP_ROUNDS how often each fault is injected.
 
 import assert from "node:assert/strict";
 import { cp, readdir, rename, rm, truncate } from "node:fs/promises";
@@ -9,7 +10,8 @@ import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { type Client, connect, TikvError, type Timestamp } from "../../../mod.ts";
+import { scanSegment } from "../../../cli/backup/segment_scan.ts";
+import { type Client, connect, physicalMsOf, TikvError, type Timestamp, timestampOf } from "../../../mod.ts";
 import { hex } from "../../../src/bytes/hex.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { Playground } from "../../../src/playground/mod.ts";
@@ -23,10 +25,13 @@ import {
   delayedCommit,
   deleteRangeDirectly,
   flipBit,
+  historyIds,
+  jumpingClock,
   readManifest,
   startCli,
   stateOf,
   untilRestorable,
+  upload,
 } from "../../helpers/backup_fixture.ts";
 import { type CliResult, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 
@@ -34,6 +39,7 @@ const { TIKV_CLUSTER_DIR: FOLDER, TIKV_SEED: SEED = "1", TIKV_BACKUP_ROUNDS: ROU
 const PREFIX = "accident/";
 const CAUSE =
   /is in a gap[^]*(?:The log has a gap|missing|damaged)|is outside the|is missing|is damaged|no complete snap/;
+const HOUR_MS = 3_600_000;
 
 type State = Map<string, string>;
 
@@ -49,6 +55,13 @@ class Model {
     this.#events.sort((a, b) => Number(a.toTs - b.toTs));
   }
 
+  /** Returns a model with the events up to `ts`. */
+  fork(ts: Timestamp): Model {
+    const model = new Model();
+    model.#events.push(...this.#events.filter(({ toTs }) => toTs <= ts));
+    return model;
+  }
+
   /** The timestamps just before and at the end of each state change. */
   get times(): bigint[] {
     return this.#events.flatMap(({ fromTs, toTs }) => [fromTs - 1n, toTs]);
@@ -60,12 +73,17 @@ class Model {
     return state;
   }
 
+  matches(actual: readonly string[], ts: bigint): boolean {
+    return (["toTs", "fromTs"] as const).some((bound) => this.#entriesAt(ts, bound).join() === actual.join());
+  }
+
   assertEqual(actual: readonly string[], ts: bigint): void {
-    const [before, after] = (["toTs", "fromTs"] as const).map((bound) =>
-      [...this.stateAt(ts, bound)].sort(([a], [b]) => a < b ? -1 : 1)
-        .map(([key, value]) => `${key}=${hex(utf8Encode(value))}`)
-    );
-    if (actual.join() !== after?.join()) assert.deepEqual(actual, before, `at ${ts}`);
+    if (!this.matches(actual, ts)) assert.deepEqual(actual, this.#entriesAt(ts, "toTs"), `at ${ts}`);
+  }
+
+  #entriesAt(ts: bigint, bound: "fromTs" | "toTs"): string[] {
+    return [...this.stateAt(ts, bound)].sort(([a], [b]) => a < b ? -1 : 1)
+      .map(([key, value]) => `${key}=${hex(utf8Encode(value))}`);
   }
 }
 
@@ -75,17 +93,21 @@ interface Source {
   readonly apiVersion: "v1" | "v1ttl" | "v2";
   start(): Promise<readonly string[]>;
   stop(): Promise<void>;
+  /** Makes PD's clock jump forward to `ts`. */
+  setClock(ts: Timestamp): Promise<void>;
 }
 
 function createSource(dataDir: string): Source {
   if (FOLDER === undefined) {
     let cluster: Playground | undefined;
+    const clock = jumpingClock();
     return {
       disks: [dataDir],
       apiVersion: "v1",
       start: async () =>
-        (cluster = await Playground.start({ dataDir, dataMode: "txn", ports: {} })).pdAddresses,
+        (cluster = await Playground.start({ dataDir, clock, dataMode: "txn", ports: {} })).pdAddresses,
       stop: async () => await cluster?.close(),
+      setClock: (ts) => Promise.resolve(void (clock.offsetMs = physicalMsOf(ts) - Date.now())),
     };
   }
   const cluster = new LocalCluster(FOLDER);
@@ -101,13 +123,23 @@ function createSource(dataDir: string): Source {
     async stop(): Promise<void> {
       for (const server of servers.toReversed()) await server.stop();
     },
+    async setClock(ts): Promise<void> {
+      const url = `http://${cluster.pdAddresses[0]?.replace("http://", "")}/pd/api/v1/admin/reset-ts`;
+      const response = await fetch(url, { method: "POST", body: JSON.stringify({ tso: String(ts) }) });
+      assert.equal(response.status, 200, await response.text());
+    },
   };
 }
 
 class Drill implements AsyncDisposable {
-  readonly outcomes = { exact: 0, rejected: 0 };
+  readonly outcomes = { exact: 0, rejected: 0, chosen: 0 };
   readonly #random = new SeededRandom(Number(SEED));
-  readonly #model = new Model();
+  #model = new Model();
+  /** The histories that ended when an image was put back. Only the off-site copy still has them. */
+  readonly #abandonedModels: { readonly model: Model; readonly endTs: Timestamp }[] = [];
+  readonly #offsite: string;
+  /** A state that the off-site copy has restored, and that later uploads must not destroy. */
+  #uploaded: { readonly ts: bigint; readonly state: readonly string[] } | undefined;
   readonly #source: Source;
   readonly #directory: string;
   #connection: { readonly client: Client; readonly at: readonly string[] } | undefined;
@@ -116,6 +148,7 @@ class Drill implements AsyncDisposable {
   constructor(file: (name: string) => string) {
     this.#source = createSource(file("data"));
     this.#directory = file("backup");
+    this.#offsite = file("offsite");
   }
 
   get #client(): Client {
@@ -130,6 +163,7 @@ class Drill implements AsyncDisposable {
     await this.#connect();
     await this.#write();
     await this.#catchUp();
+    await this.#upload();
     const faults = Object.entries(this.#faults);
     for (
       const [name, injectFault] of this.#shuffled(Array.from({ length: rounds }, () => faults).flat())
@@ -142,6 +176,9 @@ class Drill implements AsyncDisposable {
         await this.#write();
         await this.#catchUp();
         await this.#audit();
+        // Without the record of their gap, these faults are in the unconfirmed time of a copy.
+        if (!/another client|late commit/.test(name)) await this.#upload({ isInterrupted: true });
+        await this.#upload();
         await rm(`${this.#directory}.before`, { recursive: true });
       } catch (cause) {
         throw new Error(`After "${name}"`, { cause });
@@ -194,29 +231,102 @@ class Drill implements AsyncDisposable {
       this.#model.add([ts], (state) => state.set(key, "late"));
       await poll(
         "the gap is recorded",
-        async () => (await readManifest(this.#directory)).gaps.some(({ fromTs }) => fromTs === ts - 1n),
+        // Not only in the manifest, which the audit may destroy.
+        async () => {
+          const { logs } = await readManifest(this.#directory);
+          const { name = "" } = logs.findLast(({ entries }) => entries > 0) ?? {};
+          const { coverageRecords } = await scanSegment(join(this.#directory, name));
+          return coverageRecords.some(({ gaps }) => gaps.some(({ fromTs }) => fromTs === ts - 1n));
+        },
       );
     },
     "source put back from a disk copy": async () => {
       const savedState = this.#model.stateAt(await this.#client.pd.timestamp());
-      await this.#whileStopped((disk) => cp(disk, `${disk}.copy`, { recursive: true }));
-      await this.#write();
-      await this.#catchUp();
-      const fromTs = await this.#client.pd.timestamp();
-      await this.#whileStopped((disk) =>
-        rm(disk, { recursive: true }).then(() => rename(`${disk}.copy`, disk))
-      );
-      // The restored PD's TSO may be behind the timestamps that PD issued before the restore.
-      const toTs = await poll("PD passes its earlier time", async () => {
-        const ts = await this.#client.pd.timestamp();
-        return ts > fromTs && ts;
-      });
+      const [fromTs, toTs] = await this.#putImageBack([]);
       this.#model.add([fromTs, toTs], (state) => {
         state.clear();
         for (const [key, value] of savedState) state.set(key, value);
       });
     },
+    "source and directory put back from one image": async () => {
+      const imageTs = await this.#client.pd.timestamp();
+      const [endTs] = await this.#putImageBack([this.#directory]);
+      this.#abandonedModels.push({ model: this.#model, endTs });
+      this.#model = this.#model.fork(imageTs);
+      await this.#upload();
+    },
+    "directory lost, and a new backup started": async () => {
+      const lost = `${this.#directory}.lost`;
+      await rename(this.#directory, lost);
+      assertExit(await tikv(...this.#command, "--once"), 0, /of this range had reached/);
+      // Until it expires, the first backup would delay range deletions.
+      await tikv(...this.#connection?.at ?? [], "backup", lost, "--once", "--snapshot", "--hold-gc", "0s");
+      await rm(lost, { recursive: true });
+    },
+    "directory lost, and its off-site copy continued": async () => {
+      await this.#catchUp(...this.#pick([[], ["--snapshot"]]));
+      await rm(this.#directory, { recursive: true });
+      await upload(this.#offsite, this.#directory);
+      const [id = ""] = await historyIds(this.#directory);
+      assertExit(await tikv("backup", "rebuild", this.#directory, "--history", id), 0);
+      await rm(join(this.#directory, "set-aside"), { recursive: true, force: true });
+    },
+    "PD's clock jumps forward": async () => {
+      const oldestTs = (await readManifest(this.#directory)).snapshots[0]?.ts;
+      await this.#catchUp("--snapshot");
+      await this.#source.setClock(await this.#client.pd.timestamp() + timestampOf(2 * HOUR_MS) as Timestamp);
+      await this.#catchUp("--retain", "1h");
+      assert.equal((await readManifest(this.#directory)).snapshots[0]?.ts, oldestTs);
+      assertExit(await tikv("backup", "status", this.#directory), 1, /in the future/);
+    },
   };
+
+  /**
+   * Takes an image of the source and of `directories`, backs up and uploads another commit, and puts the image
+   * back. Returns the timestamps before and after that.
+   */
+  async #putImageBack(directories: readonly string[]): Promise<[Timestamp, Timestamp]> {
+    await this.#whileStopped(directories, (disk) => cp(disk, `${disk}.image`, { recursive: true }));
+    await this.#write();
+    await this.#catchUp(...this.#pick([[], ["--snapshot"]]));
+    await this.#upload();
+    const fromTs = await this.#client.pd.timestamp();
+    await this.#whileStopped(
+      directories,
+      (disk) => rm(disk, { recursive: true }).then(() => rename(`${disk}.image`, disk)),
+    );
+    // The restored PD's TSO may be behind the timestamps that PD issued before the restore.
+    const nowTs = await this.#client.pd.timestamp();
+    if (nowTs <= fromTs) await this.#source.setClock(fromTs + timestampOf(10_000) as Timestamp);
+    const toTs = await poll("PD passes its earlier time", async () => {
+      const ts = await this.#client.pd.timestamp();
+      return ts > fromTs && ts;
+    });
+    return [fromTs, toTs];
+  }
+
+  /** Copies the directory off-site, and checks that the copy still restores what it did before. */
+  async #upload({ isInterrupted = false } = {}): Promise<void> {
+    await upload(this.#directory, this.#offsite, () => !isInterrupted || this.#random.next() < 0.5);
+    const ids = await historyIds(this.#offsite);
+    if (this.#uploaded !== undefined) {
+      const { ts, state } = this.#uploaded;
+      let isKept = false;
+      for (const id of ids) {
+        const outcome = await this.#restoreHistory(this.#offsite, ts, ["--history", id, "--skip-damaged"]);
+        // A gap that was found since then rightly ends a window.
+        isKept = "state" in outcome
+          ? outcome.state.join() === state.join()
+          : /The log has a gap/.test(outcome.cause);
+        if (isKept) break;
+      }
+      assert.ok(isKept, `the off-site copy has lost ${ts}`);
+    }
+    const outcome = await this.#restoreHistory(this.#offsite, "latest", ["--history", ids[0] ?? ""]);
+    if ("state" in outcome) this.#uploaded = outcome;
+    else assert.ok(isInterrupted, outcome.cause);
+    if (!isInterrupted) await this.#restore(this.#offsite, this.#pick(this.#model.times));
+  }
 
   /** Restores from the backup directory, and from a copy of it with one additional fault. */
   async #audit(): Promise<void> {
@@ -242,7 +352,10 @@ class Drill implements AsyncDisposable {
         ),
       // A copy taken during a backup run: the manifest and the tail are older, or newer, than the other
       // files.
-      () => Promise.all((mutableFiles ?? []).map((name) => cp(join(before, name), join(copy, name)))),
+      async () => {
+        for (const name of mutableFiles ?? []) await rm(join(copy, name));
+        await upload(before, copy, (name) => /^(?:tail|manifest)/.test(name));
+      },
       async () => {
         const earlierFiles = await readdir(before);
         for (const name of sealedFiles ?? []) if (!earlierFiles.includes(name)) await rm(join(copy, name));
@@ -257,30 +370,46 @@ class Drill implements AsyncDisposable {
     await rm(copy, { recursive: true });
   }
 
-  /** Returns the restored timestamp, or undefined if the restore is rejected. */
+  /** Restores from any history. Returns the restored timestamp, or undefined if the restore is rejected. */
   async #restore(directory: string, until: bigint | string): Promise<bigint | undefined> {
+    const flags = this.#pick([[], ["--skip-damaged"]]);
+    let outcome = await this.#restoreHistory(directory, until, flags);
+    if ("cause" in outcome && /pass --history/.test(outcome.cause)) {
+      const id = this.#pick(await historyIds(directory));
+      outcome = await this.#restoreHistory(directory, until, [...flags, "--history", id]);
+      this.outcomes.chosen++;
+    }
+    return "ts" in outcome ? outcome.ts : undefined;
+  }
+
+  async #restoreHistory(
+    directory: string,
+    until: bigint | string,
+    flags: readonly string[],
+  ): Promise<{ ts: bigint; state: string[] } | { cause: string }> {
     const target = `accident-restore/${this.#count++}/`;
-    const args = [
-      "--until",
-      String(until),
-      "--to-prefix",
-      target,
-      "--json",
-      ...this.#pick([[], ["--skip-damaged"]]),
-    ];
+    const args = ["--until", String(until), "--to-prefix", target, "--json", ...flags];
     const result = await tikv(...this.#connection?.at ?? [], "restore", directory, ...args);
-    const actual = await stateOf(this.#client, target);
+    const state = await stateOf(this.#client, target);
     if (result.code !== 0) {
-      assertExit(result, 2, CAUSE);
-      assert.deepEqual(actual, []);
+      assertExit(
+        result,
+        2,
+        flags.includes("--history") ? CAUSE : RegExp(`${CAUSE.source}|has \\d+ histories`),
+      );
+      assert.deepEqual(state, []);
       this.outcomes.rejected++;
-      return undefined;
+      return { cause: result.err };
     }
     const ts = BigInt(JSON.parse(result.out).timestamp);
     assert.ok(until === "latest" || ts === until);
-    this.#model.assertEqual(actual, ts);
+    // An abandoned history has no state after its end.
+    const models = directory === this.#offsite
+      ? this.#abandonedModels.filter(({ endTs }) => ts <= endTs)
+      : [];
+    if (!models.some(({ model }) => model.matches(state, ts))) this.#model.assertEqual(state, ts);
     this.outcomes.exact++;
-    return ts;
+    return { ts, state };
   }
 
   /**
@@ -356,10 +485,10 @@ class Drill implements AsyncDisposable {
     };
   }
 
-  async #whileStopped(work: (disk: string) => Promise<void>): Promise<void> {
+  async #whileStopped(directories: readonly string[], work: (disk: string) => Promise<void>): Promise<void> {
     await this.#client.close();
     await this.#source.stop();
-    for (const disk of this.#source.disks) await work(disk);
+    for (const disk of [...this.#source.disks, ...directories]) await work(disk);
     await this.#connect();
   }
 
@@ -393,8 +522,8 @@ test(
     await using file = await temporaryFiles();
     await using drill = new Drill(file);
     await drill.run(Number(ROUNDS));
-    const { exact, rejected } = drill.outcomes;
-    t.diagnostic(`${exact} exact restores, ${rejected} rejected`);
+    const { exact, rejected, chosen } = drill.outcomes;
+    t.diagnostic(`${exact} exact restores, ${rejected} rejected, ${chosen} of them for a choice of history`);
     assert.ok(exact > 20 && rejected > 0);
   },
 );

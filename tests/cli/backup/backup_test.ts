@@ -105,7 +105,7 @@ test("restoring a named keyspace's backup into the DEFAULT keyspace requires an 
   const restore = [...at, "restore", file("shop"), "--until", "latest", "--replace"];
   assertExit(await tikv(...restore), 2, /is a backup of keyspace "shop": pass --keyspace/);
   assert.deepEqual(await stateOf(client, ""), ["live=31"]);
-  await tikvOk(...restore, "--keyspace", "DEFAULT");
+  await tikvOk(...restore, "--keyspace", "DEFAULT", "--allow-empty");
   assert.deepEqual(await stateOf(client, ""), []);
 });
 
@@ -207,7 +207,8 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   const unfinishedPath = join(directory, `.${part}.new`);
   await until(async () => (await scanSegment(unfinishedPath)).file.entries > 0, "a page is written", 120_000);
   await stoppedBackup.kill("SIGTERM");
-  const { file: savedFile } = await scanSegment(join(directory, part));
+  const savedName = (await readdir(directory)).find((name) => name.startsWith("snapshot-")) ?? assert.fail();
+  const { file: savedFile } = await scanSegment(join(directory, savedName));
   assert.ok(savedFile.entries > 0);
   const { hits } = rule;
   await using killedBackup = await startCli(command);
@@ -281,6 +282,7 @@ test("backup and restore reject a URL as the directory, and --replace rejects an
 test("restore warns of indexes, expiry entries and queues created after the first backup run", async () => {
   await using fixture = await startBackupFixture();
   await using target = await startBackupFixture();
+  await fixture.write({ "a/0": "0" });
   assertExit(await fixture.backup(), 0, /^(?![^]*warning)/);
   await fixture.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
   const allWarnings = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;

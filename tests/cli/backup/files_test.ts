@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { readBackup } from "../../../cli/backup/catalog.ts";
 import { verifyFiles } from "../../../cli/backup/files.ts";
 import { filesOf } from "../../../cli/backup/manifest.ts";
-import { TAIL_FILE } from "../../../cli/backup/names.ts";
+import { isTail } from "../../../cli/backup/names.ts";
 import {
   assertExit,
   flipBit,
@@ -22,6 +22,10 @@ import {
 } from "../../helpers/backup_fixture.ts";
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
+
+async function tailIn(directory: string): Promise<string> {
+  return (await readdir(directory)).find(isTail) ?? assert.fail();
+}
 
 const FIXTURES = fileURLToPath(new URL("../../compat/", import.meta.url));
 
@@ -166,7 +170,8 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
         await rm(copy, { recursive: true, force: true });
         await cp(baseCopy, copy, { recursive: true });
         await cp(join(manifest, "manifest.json"), join(copy, "manifest.json"));
-        await cp(join(tail, TAIL_FILE), join(copy, TAIL_FILE));
+        await rm(join(copy, await tailIn(copy)));
+        await cp(join(tail, await tailIn(tail)), join(copy, await tailIn(tail)));
         await tikvOk("backup", "verify", copy);
         const out = await tikvOk(
           ...fixture.connectArgs,
@@ -188,7 +193,7 @@ test("backup runs without new changes add no files and never modify sealed files
   await using fixture = await startBackupFixture();
   const contents = async (): Promise<unknown> => {
     const names = (await readdir(fixture.directory)).filter((name) =>
-      name !== TAIL_FILE && name !== "manifest.json"
+      !isTail(name) && name !== "manifest.json"
     )
       .sort();
     return await Promise.all(
@@ -267,7 +272,7 @@ test("a running backup replaces a lost snapshot, and fails if its tail file is d
   assertExit(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
   await until(async () => (await readManifest(directory)).snapshots.length > 1, "a new snapshot", 120_000);
   await untilRestorable(directory, await fixture.write({ "a/2": "2" }), cli);
-  await rm(join(directory, TAIL_FILE));
+  await rm(join(directory, await tailIn(directory)));
   assert.equal(await cli.exited, 3);
   assert.match(cli.output, /tail.* was deleted or modified/);
   assertExit(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);

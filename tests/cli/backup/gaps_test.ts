@@ -29,7 +29,7 @@ async function restoreAndRead(
   ts: Timestamp | "latest",
   ...args: string[]
 ): Promise<string[]> {
-  assertExit(await fixture.restore(ts, "--to-prefix", "b/", "--replace", ...args), 0);
+  assertExit(await fixture.restore(ts, "--to-prefix", "b/", "--replace", "--allow-empty", ...args), 0);
   return await stateOf(fixture.client, "b/");
 }
 
@@ -247,7 +247,10 @@ test("the GC barrier of a running backup expires while its feed is stalled", asy
     "--hold-gc",
     "2s",
   ]);
-  await untilRestorable(fixture.directory, await fixture.write({ "a/1": "1" }), cli);
+  // After the second commit the run has caught up, so only progress holds back GC.
+  for (const key of ["a/1", "a/2"]) {
+    await untilRestorable(fixture.directory, await fixture.write({ [key]: "1" }), cli);
+  }
   await fixture.cluster.stopStore((await fixture.client.pd.stores())[0]?.id ?? assert.fail());
   await until(
     async () => (await fixture.client.pd.safePoints.state()).barriers.every(({ ttlMs }) => ttlMs === 0),
