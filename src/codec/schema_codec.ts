@@ -3,12 +3,12 @@
 // version in decimal and ":", which is invalid in both JSON and the structured format, so a plain codec never
 // misreads them.
 
-import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import { describeType, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { checkNames } from "../config/checks.ts";
 import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
+import { isStoredAs } from "./same_value.ts";
 import { assertSynchronous, type StandardSchema, validate } from "./standard_schema.ts";
 
 /** The versioning options of a schema codec. */
@@ -20,10 +20,41 @@ export interface SchemaOptions<O> {
   readonly upgrades?: readonly ((old: never) => unknown)[] | undefined;
   /**
    * Converts a value to the previous version, for rolling deployments. If upgrading the result restores the
-   * value exactly, a write stores the previous version, so that the previous release can still read it.
+   * value, in any field order, a write stores the previous version, so that the previous release can still read it.
    */
   readonly downgrade?: ((value: O) => unknown) | undefined;
 }
+
+/** A list of upgrades. */
+export type Upgrades = readonly ((old: never) => unknown)[];
+
+/**
+ * Requires that the last of the upgrades `U` can return the schema's input `I`. An upgrade may describe only
+ * the fields that it uses, so absent and wider fields pass.
+ */
+export type CheckedUpgrades<U, I> = U extends readonly [...unknown[], (old: never) => infer R]
+  ? unknown extends R ? Upgrades
+  : [CanBe<R, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
+  : unknown
+  : unknown;
+
+/** False only if no value of `R` is an `I`, judging by the top-level fields. */
+type CanBe<R, I> = [R] extends [I] ? true
+  : R extends PromiseLike<unknown> ? false
+  : R extends object
+    ? I extends object
+      ? false extends { [N in keyof R & keyof I]: Overlaps<R[N], I[N]> }[keyof R & keyof I] ? false : true
+    : false
+  : Overlaps<R, I>;
+
+type Overlaps<A, B> = true extends
+  (A extends unknown
+    ? B extends unknown
+      ? A extends B ? true : B extends A ? true : [A, B] extends [object, object] ? true : false
+    : never
+    : never) ? true
+  : [A] extends [never] ? true
+  : false;
 
 /** A codec that accepts a schema's input `I`, and stores and returns its output `O`. */
 export interface SchemaCodec<I, O> extends Codec<O> {
@@ -80,7 +111,7 @@ export function schemaCodec<I, O>(
 
   function assertRoundTrip(encoded: Uint8Array, expected: Uint8Array): O {
     const value = decode(encoded);
-    if (equalBytes(format.encode(value), expected)) return value;
+    if (isStoredAs(format, value, expected)) return value;
     throw new Error("Validating the stored value changed it");
   }
 

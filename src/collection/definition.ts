@@ -18,7 +18,7 @@ import type {
   Collection,
   CollectionOptions,
   DeclaredIndexes,
-  Indexes,
+  IndexDefinitions,
   MigrateOptions,
   MigrateResult,
   ReindexOptions,
@@ -63,8 +63,8 @@ import { BoundWriter } from "./writer.ts";
 export function defineCollection<
   K extends KeyCodec<unknown>,
   V extends Codec<unknown>,
-  I extends Indexes<ValueOf<V>>,
-  U extends Indexes<ValueOf<V>>,
+  I extends IndexDefinitions<ValueOf<V>>,
+  U extends IndexDefinitions<ValueOf<V>>,
 >(options: CollectionOptions<K, V, I, U>): Collection<K, V, DeclaredIndexes<I>, DeclaredIndexes<U>> {
   checkNames("the options of the collection", options, OPTION_NAMES);
   const { key, value, indexes = {}, unique = {} } = options;
@@ -94,7 +94,14 @@ export function defineCollection<
   }
   const coding = subCodec<K, V>(ROOT_CODEC, "", { key, value });
   return new CollectionDefinition<K, V>(
-    new Layout({ name, prefix, indexPrefix, coding, specs }),
+    new Layout({
+      name,
+      prefix,
+      indexPrefix,
+      hasCustomIndexPrefix: options.indexPrefix !== undefined,
+      coding,
+      specs,
+    }),
   );
 }
 
@@ -152,17 +159,22 @@ class CollectionDefinition<K extends KeyCodec<unknown>, V extends Codec<unknown>
 }
 
 function toIndexSpecs(indexes: Readonly<Record<string, unknown>>, isUnique: boolean): IndexSpec[] {
-  return Object.entries(indexes).map(([name, extract]) => {
+  return Object.entries(indexes).map(([name, definition]) => {
+    const isMultiEntry = typeof definition === "object" && definition !== null && "multiEntry" in definition;
+    if (isMultiEntry) checkNames(`index "${name}"`, definition, new Set(["multiEntry"]));
+    const extract = isMultiEntry ? definition.multiEntry : definition;
     if (typeof extract !== "function") {
       throw new TypeError(
-        `Index "${name}" is ${describeType(extract)}: expected a function of the value`,
+        `Index "${name}" is ${
+          describeType(extract)
+        }: expected a function of the value, or { multiEntry } with one`,
       );
     }
     // "count" stays a valid index name for compatibility; such an index shadows the method.
     if ((name in BoundWriter.prototype && name !== "count") || name === "then") {
       throw new TypeError(`Index name "${name}" is reserved`);
     }
-    return { name, isUnique, extract: extract as IndexSpec["extract"] };
+    return { name, isUnique, isMultiEntry, extract: extract as IndexSpec["extract"] };
   });
 }
 

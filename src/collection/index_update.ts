@@ -8,8 +8,9 @@
 //   only after its record is deleted, because another application version may still compute that entry.
 
 import { equalBytes } from "../bytes/compare.ts";
+import { KeyMap } from "../bytes/key_map.ts";
 import { TikvError } from "../errors.ts";
-import { entryIn, hasEntry, type IndexEntry, type IndexSpec } from "./layout.ts";
+import { entriesIn, entryIn, hasEntry, type IndexEntry, type IndexSpec } from "./layout.ts";
 import type { StoredRecord } from "./stored_record.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
 import type { WritePlan } from "./write_plan.ts";
@@ -38,18 +39,24 @@ export function updateIndexes(plan: WritePlan, update: IndexUpdate): void {
   const present = isAssumedPresent
     ? derived
     : [...old.candidates, ...[...found.values()].flat()].filter((entry) => plan.has(entry));
+  const findDuplicate = duplicateFinder(plan, update);
   const added = next.derived.entries.filter((entry) => !hasEntry(derived, entry) || !hasEntry(present, entry))
-    .map((entry) => ({ entry, owner: findDuplicate(plan, entry, update) }));
+    .map((entry) => ({ entry, owner: findDuplicate(entry) }));
   if (!plan.isComplete) return;
   // A missing derived entry suggests that another codec indexed the record, possibly also in indexes for which
   // the current codec yields no value.
   const isOutdated = derived.some((entry) => !hasEntry(present, entry));
   for (const spec of plan.layout.specs) {
-    if (isAssumedPresent || entryIn(present, spec) || found.has(spec)) continue;
+    if (isAssumedPresent || found.has(spec)) continue;
+    const isIndexed = entryIn(present, spec) !== undefined;
+    // One entry of a multi-entry index does not show that the others are known.
+    const isPartial = isIndexed && spec.isMultiEntry &&
+      entriesIn(derived, spec).some((entry) => !hasEntry(present, entry)) && old.mayHaveUnknownEntries(spec);
+    if (isIndexed && !isPartial) continue;
     if (
       isOutdated || entryIn(old.candidates, spec) || old.hasFailure(spec) || old.mayHaveUnknownEntries(spec)
     ) {
-      plan.defer(async () => found.set(spec, await search(plan, spec, old)));
+      plan.defer(async () => found.set(spec, await search(plan, { spec, old, isIndexed })));
     }
   }
   if (!plan.isComplete) return;
@@ -61,10 +68,13 @@ export function updateIndexes(plan: WritePlan, update: IndexUpdate): void {
       plan.set(key, undefined);
     }
   }
+  const reindexedSpecs = new Set(
+    present.filter((entry) => !hasEntry(derived, entry)).map(({ spec }) => spec),
+  );
   for (const { entry, entry: { spec, key, value }, owner } of added) {
     if (owner === undefined) plan.set(key, value, { isInsert: spec.isUnique && plan.get(key) === undefined });
     // A duplicate that predates the index has no entry, and may keep its value.
-    else if (entryIn(present, spec) || !hasEntry(derived, entry)) {
+    else if (reindexedSpecs.has(spec) || !hasEntry(derived, entry)) {
       const isStale = !owner.hasFailure(spec) && !hasEntry(owner.derived.entries, entry);
       const message =
         `Unique index "${spec.name}" of "${plan.layout.name}" is violated: another record has the same value`;
@@ -73,18 +83,33 @@ export function updateIndexes(plan: WritePlan, update: IndexUpdate): void {
   }
 }
 
-/** Returns another record that holds a unique entry, or that will once it is migrated. */
-function findDuplicate(
+/** Returns a lookup of the other record that holds a unique entry, or that will once it is migrated. */
+function duplicateFinder(
   plan: WritePlan,
-  entry: IndexEntry,
   { aliases }: IndexUpdate,
-): StoredRecord | undefined {
-  const unmigrated = aliases.filter(({ spec }) => spec === entry.spec).map((alias) => plan.otherOwner(alias));
-  return plan.otherOwner(entry) ??
-    unmigrated.find((owner) => owner && hasEntry(owner.derived.entries, entry));
+): (entry: IndexEntry) => StoredRecord | undefined {
+  const searched = new Set<IndexSpec>();
+  const unmigrated = new KeyMap<StoredRecord>();
+  return (entry) => {
+    if (!searched.has(entry.spec)) {
+      searched.add(entry.spec);
+      for (const owner of new Set(entriesIn(aliases, entry.spec).map((alias) => plan.otherOwner(alias)))) {
+        if (owner === undefined) continue;
+        for (const { key } of entriesIn(owner.derived.entries, entry.spec)) unmigrated.set(key, owner);
+      }
+    }
+    return plan.otherOwner(entry) ?? unmigrated.get(entry.key);
+  };
 }
 
-async function search(plan: WritePlan, spec: IndexSpec, old: StoredRecord): Promise<IndexEntry[]> {
+async function search(
+  plan: WritePlan,
+  { spec, old, isIndexed }: {
+    readonly spec: IndexSpec;
+    readonly old: StoredRecord;
+    readonly isIndexed: boolean;
+  },
+): Promise<IndexEntry[]> {
   const { layout } = plan;
   const mayHaveUnknownEntries = old.mayHaveUnknownEntries(spec);
   const mustFindEntry = mayHaveUnknownEntries && entryIn(old.candidates, spec) !== undefined;
@@ -99,7 +124,7 @@ async function search(plan: WritePlan, spec: IndexSpec, old: StoredRecord): Prom
     const parsedEntry = value.length > 1 && !spec.isUnique ? undefined : layout.parseEntry(key, value);
     if (parsedEntry !== undefined && equalBytes(parsedEntry.id, old.id)) hits.push({ spec, key, value });
   }
-  if (entries <= limit || hits.length > 0 || !mustFindEntry) return hits;
+  if (entries <= limit || hits.length > 0 || isIndexed || !mustFindEntry) return hits;
   throw new TikvError(
     "misuse",
     `Cannot find the record in index "${spec.name}" of "${layout.name}": its value may predate the codec, and ` +

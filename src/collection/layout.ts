@@ -4,6 +4,8 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
+import { KeyMap, KeySet } from "../bytes/key_map.ts";
+import { describeType } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
 import type { EntryCodec } from "../codec/coding.ts";
 import { json } from "../codec/json.ts";
@@ -21,6 +23,8 @@ export type IndexKeyCodec = PrefixKeyCodec<readonly TupleItem[], TuplePrefix<rea
 export interface IndexSpec {
   readonly name: string;
   readonly isUnique: boolean;
+  /** Whether `extract` returns a list of index values instead of one. */
+  readonly isMultiEntry: boolean;
   /** The user's index function. Its result is validated at runtime. */
   readonly extract: (value: unknown) => unknown;
 }
@@ -38,7 +42,7 @@ export interface DerivedEntries {
   readonly failures: readonly { readonly spec?: IndexSpec; readonly error: unknown }[];
 }
 
-type LayoutOption = "name" | "prefix" | "indexPrefix" | "coding" | "specs";
+type LayoutOption = "name" | "prefix" | "indexPrefix" | "hasCustomIndexPrefix" | "coding" | "specs";
 
 /** The prefixes, codecs and indexes of a collection. Keys are relative to the view that it is bound to. */
 export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
@@ -46,6 +50,8 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly name: string;
   readonly prefix: Uint8Array;
   readonly indexPrefix: Uint8Array;
+  /** Whether the definition sets `indexPrefix`, which another collection could then have too. */
+  readonly hasCustomIndexPrefix: boolean;
   readonly coding: EntryCodec<K, V>;
   readonly specs: readonly IndexSpec[];
   /** Whether the value codec is built in and has no schema, so that decoding never transforms a value. */
@@ -60,12 +66,13 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** With a `view`, errors report full keys, and index keys are checked against the view's size limit. */
   constructor(
-    { name, prefix, indexPrefix, coding, specs }: Pick<Layout<K, V>, LayoutOption>,
+    { name, prefix, indexPrefix, hasCustomIndexPrefix, coding, specs }: Pick<Layout<K, V>, LayoutOption>,
     view: object = {},
   ) {
     this.name = name;
     this.prefix = prefix;
     this.indexPrefix = indexPrefix;
+    this.hasCustomIndexPrefix = hasCustomIndexPrefix;
     this.coding = coding.under(concatBytes(prefixOfView(view), prefix));
     this.#maxKeyBytes = maxKeyBytesOf(view);
     this.specs = specs;
@@ -85,14 +92,19 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return concatBytes(this.indexPrefix, TUPLE.encode([name]));
   }
 
-  /** Returns a record's entry in an index, or undefined if the index function returns undefined. */
-  indexEntry(spec: IndexSpec, id: Uint8Array, value: unknown): IndexEntry | undefined {
-    const parts = toTuple(spec, spec.extract(value));
-    if (parts === undefined) return undefined;
+  /** Returns a record's distinct entries in an index. */
+  indexEntries(spec: IndexSpec, id: Uint8Array, value: unknown): IndexEntry[] {
     const prefix = this.prefixOf(spec);
-    return spec.isUnique
-      ? { spec, key: concatBytes(prefix, TUPLE.encode(parts)), value: concatBytes(FORMAT_VERSION, id) }
-      : { spec, key: concatBytes(prefix, TUPLE.encode([...parts, id])), value: FORMAT_VERSION };
+    const entries = indexValues(spec, value).flatMap((indexValue) => {
+      const parts = toTuple(spec, indexValue);
+      if (parts === undefined) return [];
+      return spec.isUnique
+        ? { spec, key: concatBytes(prefix, TUPLE.encode(parts)), value: concatBytes(FORMAT_VERSION, id) }
+        : { spec, key: concatBytes(prefix, TUPLE.encode([...parts, id])), value: FORMAT_VERSION };
+    });
+    return entries.length < 2
+      ? entries
+      : [...new KeyMap(entries.map((entry) => [entry.key, entry])).values()];
   }
 
   /** Failures are returned instead of thrown, because a stored record may predate an index. */
@@ -101,13 +113,13 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     const failures: DerivedEntries["failures"][number][] = [];
     for (const spec of this.specs) {
       try {
-        const entry = this.indexEntry(spec, id, value);
-        if (entry === undefined) continue;
-        if (entry.key.length > this.#maxKeyBytes) {
-          const size = `${entry.key.length} bytes, the limit is ${this.#maxKeyBytes} ("maxKeyBytes")`;
+        const indexEntries = this.indexEntries(spec, id, value);
+        for (const { key } of indexEntries) {
+          if (key.length <= this.#maxKeyBytes) continue;
+          const size = `${key.length} bytes, the limit is ${this.#maxKeyBytes} ("maxKeyBytes")`;
           throw new TikvError("too-large", `Key of index "${spec.name}" is too large: ${size}`);
         }
-        entries.push(entry);
+        for (const entry of indexEntries) entries.push(entry);
       } catch (error) {
         failures.push({ spec, error });
       }
@@ -120,6 +132,18 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     const id = value[0] !== FORMAT_VERSION[0] ? undefined : isUnique ? value.subarray(1) : parts.at(-1);
     if (id instanceof Uint8Array) return id;
     throw new TikvError("codec", `Invalid index entry in "${this.name}": it does not match the definition`);
+  }
+
+  /** Returns the index name of an entry of any definition; undefined if the bytes are not an index entry. */
+  indexNameOf(key: Uint8Array, value: Uint8Array): string | undefined {
+    try {
+      const [name, ...parts] = TUPLE.decode(key.subarray(this.indexPrefix.length));
+      return typeof name === "string" && parts.length > 0 && value[0] === FORMAT_VERSION[0]
+        ? name
+        : undefined;
+    } catch {
+      return undefined;
+    }
   }
 
   /**
@@ -137,6 +161,15 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 }
 
+function indexValues(spec: IndexSpec, value: unknown): readonly unknown[] {
+  const result = spec.extract(value);
+  if (!spec.isMultiEntry || result === undefined) return [result];
+  if (Array.isArray(result) || result instanceof Set) return [...result];
+  throw new TypeError(
+    `Multi-entry index "${spec.name}" returned ${describeType(result)}: expected an array or a Set`,
+  );
+}
+
 /**
  * Converts the result of an index function to tuple items. Undefined means that the record is not indexed.
  */
@@ -144,11 +177,21 @@ export function toTuple({ name }: IndexSpec, value: unknown): readonly TupleItem
   if (value === undefined) return undefined;
   if (!Array.isArray(value)) return [value as TupleItem];
   if (value.length > 0) return value;
-  throw new TypeError(`Empty array as a value of index "${name}": expected at least one item`);
+  throw new TypeError(
+    `Empty array as a value of index "${name}": expected at least one item, or { multiEntry } to index each element`,
+  );
 }
 
+/** The keys of a long list are cached, so the list must not change afterwards. */
 export function hasEntry(entries: readonly IndexEntry[], { key }: Pick<IndexEntry, "key">): boolean {
-  return entries.some((entry) => equalBytes(entry.key, key));
+  if (entries.length <= 8) return entries.some((entry) => equalBytes(entry.key, key));
+  const keys = KEYS.get(entries) ?? new KeySet(entries.map((entry) => entry.key));
+  KEYS.set(entries, keys);
+  return keys.has(key);
+}
+
+export function entriesIn(entries: readonly IndexEntry[], spec: IndexSpec): IndexEntry[] {
+  return entries.filter((entry) => entry.spec === spec);
 }
 
 export function entryIn(entries: readonly IndexEntry[], spec: IndexSpec): IndexEntry | undefined {
@@ -156,4 +199,5 @@ export function entryIn(entries: readonly IndexEntry[], spec: IndexSpec): IndexE
 }
 
 export const TUPLE: IndexKeyCodec = tuple<readonly TupleItem[]>();
+const KEYS = new WeakMap<readonly IndexEntry[], KeySet>();
 const FORMAT_VERSION = Uint8Array.of(1);

@@ -13,6 +13,7 @@
  * - In a non-unique index, the last item of the tuple is the record's encoded key, without `prefix`. The
  *   value is one byte, 1.
  * - In a unique index, the value is the byte 1 followed by the record's encoded key, without `prefix`.
+ * - A multi-entry index has one such entry per distinct element.
  * - A schema codec starts a value of version 2 or later with `v`, the version in decimal and `:`.
  *
  * @example Query a composite and a unique index
@@ -60,6 +61,7 @@ export type {
   EntryOf,
   EntryReader,
   EntryWriter,
+  IndexDefinitions,
   IndexedBy,
   Indexes,
   IndexRange,
@@ -69,6 +71,7 @@ export type {
   MigrateOptions,
   MigrateProgress,
   MigrateResult,
+  MultiEntryIndex,
   NoIndexes,
   PartsOf,
   ReaderViews,

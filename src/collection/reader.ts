@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { concatBytes, EMPTY } from "../bytes/concat.ts";
+import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import { equalBytes } from "../bytes/compare.ts";
-import type { ReadonlyKeyMap } from "../bytes/key_map.ts";
+import { KeyMap, type ReadonlyKeyMap } from "../bytes/key_map.ts";
 import { contains, type KeyRange, prefixRange } from "../bytes/key_range.ts";
 import { deepCopy } from "../bytes/ownership.ts";
 import { type Codec, type KeyCodec, toKeyRange } from "../codec/codec.ts";
@@ -14,7 +14,10 @@ import type { ScanResult } from "../plan/scan_result.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { runComposite } from "../txn/transaction/composite_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
+import { scanIndex } from "./index_scan.ts";
 import {
+  entriesIn,
+  hasEntry,
   type IndexEntry,
   type IndexKeyCodec,
   type IndexSpec,
@@ -30,15 +33,25 @@ import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
  * name.
  */
 export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements EntryReader<K, V> {
-  readonly #entries: ReaderLike<K, V>;
+  readonly #view: ReaderLike<K, V>;
+  readonly #onRead: (() => void) | undefined;
 
-  /** `root` is the byte view to which the layout's keys are relative. */
-  constructor(root: ReaderLike, layout: Layout<K, V>) {
+  /** `root` is the byte view to which the layout's keys are relative. `onRead` is called for each read. */
+  constructor(root: ReaderLike, layout: Layout<K, V>, onRead?: () => void) {
+    this.#onRead = onRead;
     const { prefix, coding: { keys: key, values: value }, specs } = layout;
-    this.#entries = root.sub<K, V>(prefix, { key, value });
+    this.#view = root.sub<K, V>(prefix, { key, value });
     for (const spec of specs) {
-      Object.defineProperty(this, spec.name, { value: new BoundIndex(root, layout, spec), enumerable: true });
+      Object.defineProperty(this, spec.name, {
+        value: new BoundIndex(root, layout, { spec, onRead }),
+        enumerable: true,
+      });
     }
+  }
+
+  get #entries(): ReaderLike<K, V> {
+    this.#onRead?.();
+    return this.#view;
   }
 
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
@@ -82,13 +95,24 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   readonly #root: ReaderLike;
   readonly #layout: Layout<K, V>;
   readonly #spec: IndexSpec;
-  readonly #index: ReaderLike<IndexKeyCodec, typeof bytes>;
+  readonly #view: ReaderLike<IndexKeyCodec, typeof bytes>;
+  readonly #onRead: (() => void) | undefined;
 
-  constructor(root: ReaderLike, layout: Layout<K, V>, spec: IndexSpec) {
+  constructor(
+    root: ReaderLike,
+    layout: Layout<K, V>,
+    { spec, onRead }: { readonly spec: IndexSpec; readonly onRead: (() => void) | undefined },
+  ) {
     this.#root = root;
     this.#layout = layout;
     this.#spec = spec;
-    this.#index = root.sub(layout.prefixOf(spec), { key: TUPLE, value: bytes });
+    this.#onRead = onRead;
+    this.#view = root.sub(layout.prefixOf(spec), { key: TUPLE, value: bytes });
+  }
+
+  get #index(): ReaderLike<IndexKeyCodec, typeof bytes> {
+    this.#onRead?.();
+    return this.#view;
   }
 
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
@@ -146,15 +170,19 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
     length?: number,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
-    const scan = this.#index.scan(range, options);
-    const bounds = prefixRange(this.#layout.prefixOf(this.#spec), toKeyRange(TUPLE, range));
-    return scan.mapPages((page) => {
-      const matches = page.filter(({ key }) => length === undefined || key.length === length);
-      return this.#loadRecords(
-        matches.map((entry) => this.#toHit(entry)),
-        call,
-        length === undefined ? bounds : undefined,
-      );
+    // Copied, because a scan that meets stale entries encodes the range again.
+    const ownRange = deepCopy(range);
+    const bounds = (): KeyRange =>
+      prefixRange(this.#layout.prefixOf(this.#spec), toKeyRange(TUPLE, ownRange));
+    return scanIndex({
+      root: this.#root,
+      options,
+      open: (options) => this.#index.scan(ownRange, options),
+      load: (page) => {
+        const matches = page.filter(({ key }) => length === undefined || key.length === length);
+        const hits = matches.map((entry) => this.#toHit(entry));
+        return this.#loadRecords(hits, call, length === undefined ? bounds() : undefined);
+      },
     });
   }
 
@@ -176,32 +204,37 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
     const { coding } = this.#layout;
     const stored = await this.#root.batchGet(hits.map(({ id }) => this.#layout.keyOf(id)), options);
+    const derived = new KeyMap<readonly IndexEntry[]>();
     const records = hits.flatMap(({ id, indexKey }) => {
       const encoded = stored.get(this.#layout.keyOf(id));
       if (encoded === undefined) return [];
-      const value = coding.decodeValue(encoded, id);
-      const entry = this.#currentEntry(id, value);
-      if (entry === undefined) return [];
-      if (equalBytes(entry.key, indexKey)) return [{ id, value, later: [] }];
-      if (range === undefined || !contains(range, entry.key)) return [];
-      const candidates = new StoredRecord(this.#layout, id, encoded).candidates
-        .filter(({ spec }) => spec === this.#spec);
+      // A record can match several elements, and each result must own its bytes.
+      const value = coding.decodeValue(this.#spec.isMultiEntry ? copyBytes(encoded) : encoded, id);
+      const entries = derived.get(id) ?? this.#currentEntries(id, value);
+      derived.set(id, entries);
+      if (hasEntry(entries, { key: indexKey })) return [{ id, value, later: [] }];
+      const inRange = entries.filter(({ key }) => range !== undefined && contains(range, key));
+      if (inRange.length === 0) return [];
+      const candidates = entriesIn(new StoredRecord(this.#layout, id, encoded).candidates, this.#spec);
       const position = candidates.findIndex(({ key }) => equalBytes(key, indexKey));
-      return position < 0 ? [] : [{ id, value, later: candidates.slice(0, position) }];
+      if (position < 0) return [];
+      return [{ id, value, later: this.#spec.isMultiEntry ? inRange : candidates.slice(0, position) }];
     });
     const laterKeys = records.flatMap(({ later }) => later.map(({ key }) => key));
     const indexed = laterKeys.length > 0 ? await this.#root.batchGet(laterKeys, options) : undefined;
     const isIndexed = ({ key, value }: IndexEntry): boolean => equalBytes(indexed?.get(key) ?? EMPTY, value);
-    return records.filter(({ later }) => !later.some(isIndexed))
+    const isReplaced = (later: readonly IndexEntry[]): boolean =>
+      later.length > 0 && (this.#spec.isMultiEntry ? later.every(isIndexed) : later.some(isIndexed));
+    return records.filter(({ later }) => !isReplaced(later))
       .map(({ id, value }) => ({ key: coding.decodeKey(id), value }));
   }
 
-  #currentEntry(id: Uint8Array, value: unknown): IndexEntry | undefined {
+  #currentEntries(id: Uint8Array, value: unknown): IndexEntry[] {
     try {
-      return this.#layout.indexEntry(this.#spec, id, value);
+      return this.#layout.indexEntries(this.#spec, id, value);
     } catch {
       // The index function has changed and rejects this record. `reindex()` reports it.
-      return undefined;
+      return [];
     }
   }
 }

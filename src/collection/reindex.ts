@@ -72,6 +72,11 @@ export async function migrate(
       `Some records of "${layout.name}" cannot be migrated; migrate() returns them in "skipped"`,
     );
   }
+  if (result.droppedFields !== undefined && job.dryRun !== true) {
+    getInternals(client).warn(
+      `migrate() of "${layout.name}" dropped the fields ${JSON.stringify(result.droppedFields)}`,
+    );
+  }
   return result;
 }
 
@@ -82,7 +87,8 @@ interface Job extends Omit<MigrateOptions, "onProgress"> {
 }
 
 async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job): Promise<MigrateResult> {
-  const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, shouldReencode } = job;
+  const { within: viewPrefix = "", signal, timeoutMs, dryRun = false, shouldReencode, dropIndexes = [] } =
+    job;
   const call = { signal, timeoutMs };
   const onFull = (): void =>
     getInternals(client).warn(
@@ -102,6 +108,12 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
     failed: 0,
     skipped: [] as SkippedRecord[],
   };
+  const [droppedFields, warnings] = [new Set<string>(), new Set<string>()];
+  const jobName = `${shouldReencode ? "migrate()" : "reindex()"} of "${layout.name}"${
+    dryRun ? " (dry run)" : ""
+  }`;
+  const summarize = (): MigrateResult =>
+    droppedFields.size === 0 ? totals : { ...totals, droppedFields: [...droppedFields] };
 
   async function runBatch(pass: 0 | 1, keys: readonly Uint8Array[]): Promise<void> {
     const [[prefix, repair], lastKey] = [passes[pass], keys.at(-1)];
@@ -112,7 +124,7 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
         const txn = root.sub(viewPrefix, BYTES);
         const savepoint = dryRun ? txn.savepoint() : undefined;
         const plan = new WritePlan(txn, new Layout(layout, txn));
-        const page = await repair({ plan, shouldReencode, reservations }, keys);
+        const page = await repair({ plan, shouldReencode, reservations, droppedFields, dropIndexes }, keys);
         if (savepoint !== undefined) txn.rollbackTo(savepoint);
         else if (page.changed.size > 0) await txn.lock([...page.changed].map((id) => layout.keyOf(id)));
         return page;
@@ -136,8 +148,14 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
       page.failures.push({ id: lastKey.subarray(prefix.length), reason: String(error) });
     }
     for (const entry of page.added) reservations?.add(entry);
+    for (const field of page.droppedFields) if (droppedFields.size < MAX_NAMES) droppedFields.add(field);
+    for (const warning of page.warnings) {
+      if (warnings.has(warning) || warnings.size === MAX_NAMES) continue;
+      warnings.add(warning);
+      getInternals(client).warn(`${jobName} ${warning}`);
+    }
     const skipped = page.failures.map(({ id, index, reason }) => ({
-      key: layout.coding.decodeKey(id),
+      key: keyOrBytes(layout, id),
       index,
       reason,
     }));
@@ -148,7 +166,7 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
     totals.failed += skipped.length;
     totals.skipped.push(...shouldReencode ? skipped.slice(0, MAX_SKIPPED - totals.skipped.length) : skipped);
     const cursor = encodeCursor(scope, concatBytes(Uint8Array.of(pass), lastKey));
-    await job.onPage({ ...totals, skipped, cursor }, page);
+    await job.onPage({ ...summarize(), skipped, cursor }, page);
   }
 
   for (const pass of [0, 1] as const) {
@@ -163,16 +181,35 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
       after = keys[PAGE_KEYS - 1];
     } while (after !== undefined);
   }
-  return totals;
+  return summarize();
+}
+
+function keyOrBytes({ coding }: AnyLayout, id: Uint8Array): unknown {
+  try {
+    return coding.decodeKey(id);
+  } catch {
+    // The key belongs to other data under the prefix.
+    return id;
+  }
 }
 
 const BYTES = { key: bytes, value: bytes };
-const REINDEX_OPTIONS = schema.call<ReindexOptions>({ within: schema.any(), onProgress: schema.callback() });
+const INDEX_NAMES = schema.custom((name, names: readonly string[]): readonly string[] => {
+  if (Array.isArray(names) && names.every((index) => typeof index === "string")) return [...names];
+  throw new TypeError(`Invalid "${name}": expected an array of index names`);
+});
+const REINDEX_OPTIONS = schema.call<ReindexOptions>({
+  within: schema.any(),
+  dropIndexes: INDEX_NAMES,
+  onProgress: schema.callback(),
+});
 const MIGRATE_OPTIONS = schema.call<MigrateOptions>({
   within: schema.any(),
+  dropIndexes: INDEX_NAMES,
   dryRun: schema.boolean.default(false),
   cursor: schema.text,
   onProgress: schema.callback(),
 });
 const PAGE_KEYS = 256;
+const MAX_NAMES = 100;
 const MAX_SKIPPED = 1_000;

@@ -2,18 +2,19 @@
 // The transactions of reindex() and migrate(). Each locks the records whose entries it changes, because a
 // writer with another codec writes different index keys and would not conflict on them.
 
-import { equalBytes } from "../bytes/compare.ts";
-import { copyBytes } from "../bytes/concat.ts";
-import { writeCbor } from "../codec/cbor_write.ts";
-import { entryIn, hasEntry, type IndexEntry } from "./layout.ts";
+import { entriesIn, hasEntry, type IndexEntry } from "./layout.ts";
 import type { UniqueKeyReservations } from "./reservations.ts";
-import { type AnyLayout, StoredRecord } from "./stored_record.ts";
+import { formatError, planRewrite } from "./rewrite.ts";
+import { StoredRecord } from "./stored_record.ts";
 import type { WritePlan } from "./write_plan.ts";
 
 export interface RepairContext {
   readonly plan: WritePlan;
   /** Whether to re-encode each record with the current codec. */
   readonly shouldReencode: boolean;
+  /** The fields that the records of earlier pages have lost. */
+  readonly droppedFields: ReadonlySet<string>;
+  readonly dropIndexes: readonly string[];
   /** Set only in a dry run. */
   readonly reservations: UniqueKeyReservations | undefined;
 }
@@ -30,6 +31,9 @@ export class PageResult {
     reason: string;
     duplicate?: IndexEntry;
   }[] = [];
+  readonly droppedFields = new Set<string>();
+  /** Warnings about data that may belong to another collection. */
+  readonly warnings = new Set<string>();
   /** The IDs of the records whose index entries changed. */
   readonly changed = new Set<Uint8Array>();
 }
@@ -46,12 +50,11 @@ export async function repairRecords(
   const records = await plan.run(() => keys.map((key) => plan.record(key.subarray(layout.prefix.length))));
   const targets = records.flatMap((old) => {
     if (old.encoded === undefined) return [];
-    const { newValue, error } = shouldReencode && old.isDecodable ? reencode(layout, old.encoded) : {};
+    const rewrite = shouldReencode ? planRewrite(layout, old) : {};
     return [{
       old,
-      newValue,
-      error,
-      derived: new StoredRecord(layout, old.id, newValue ?? old.encoded).derived,
+      ...rewrite,
+      derived: new StoredRecord(layout, old.id, rewrite.newValue ?? old.encoded).derived,
     }];
   });
   const isTaken = (entry: IndexEntry): boolean => {
@@ -61,15 +64,26 @@ export async function repairRecords(
   };
   return await plan.run(() => {
     const page = new PageResult();
-    for (const { old, old: { id }, newValue, error, derived } of targets) {
+    for (
+      const { old, old: { id }, newValue, error, derived, droppedFields = [], parentIds = [] } of targets
+    ) {
       page.scanned++;
+      const isNested = parentIds.filter((parent) => plan.get(layout.keyOf(parent)) !== undefined).length > 0;
+      // Parents sort first, so a field that they lose too is known by now.
+      const ownFields = droppedFields.filter((field) =>
+        !context.droppedFields.has(field) && !page.droppedFields.has(field)
+      );
+      if (isNested && ownFields.length > 0) {
+        page.failures.push({ id, reason: `${NESTED_REASON} ${JSON.stringify(ownFields.slice(0, 10))}` });
+        continue;
+      }
       const present = old.candidates.filter((entry) => plan.has(entry));
       const duplicates = derived.entries.filter(isTaken);
       if (error !== undefined) page.failures.push({ id, reason: error });
       for (const { spec, error } of derived.failures) {
         page.failures.push({ id, index: spec?.name, reason: formatError(error) });
       }
-      for (const duplicate of duplicates) {
+      for (const duplicate of new Map(duplicates.map((entry) => [entry.spec, entry])).values()) {
         page.failures.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
       }
       if (newValue !== undefined) {
@@ -78,20 +92,28 @@ export async function repairRecords(
         if (duplicates.length > 0) continue;
         plan.set(layout.keyOf(id), newValue);
         page.rewritten++;
+        for (const field of droppedFields) page.droppedFields.add(field);
+        if (isNested) page.warnings.add(NESTED_WARNING);
       }
-      for (const entry of derived.entries.filter((entry) => !duplicates.includes(entry))) {
-        // Two decodings of the same bytes differ, as with a random default.
-        if (newValue === undefined && !hasEntry(old.derived.entries, entry)) {
-          page.failures.push({ id, index: entry.spec.name, reason: UNSTABLE_REASON });
-          continue;
-        }
-        for (const stale of present) {
-          if (stale.spec !== entry.spec || equalBytes(stale.key, entry.key) || !plan.has(stale)) continue;
-          plan.set(stale.key, undefined);
-          // A dry run rolls this delete back, so `removeStale()` will count it.
-          if (reservations === undefined) page.removed++;
-          page.changed.add(id);
-        }
+      // Two decodings of the same bytes differ, as with a random default.
+      const unstable = derived.entries.filter((entry) =>
+        newValue === undefined && !hasEntry(duplicates, entry) && !hasEntry(old.derived.entries, entry)
+      );
+      for (const { name } of new Set(unstable.map(({ spec }) => spec))) {
+        page.failures.push({ id, index: name, reason: UNSTABLE_REASON });
+      }
+      // Earlier entries are deleted only from an index that gets all the current ones.
+      const replaced = new Set(derived.entries.map(({ spec }) => spec));
+      for (const { spec } of [...duplicates, ...unstable]) replaced.delete(spec);
+      for (const stale of present) {
+        if (!replaced.has(stale.spec) || hasEntry(derived.entries, stale) || !plan.has(stale)) continue;
+        plan.set(stale.key, undefined);
+        // A dry run rolls this delete back, so `removeStale()` will count it.
+        if (reservations === undefined) page.removed++;
+        page.changed.add(id);
+      }
+      for (const entry of derived.entries) {
+        if (hasEntry(duplicates, entry) || hasEntry(unstable, entry)) continue;
         if (plan.has(entry)) continue;
         if (plan.get(entry.key) !== undefined && reservations === undefined) page.removed++;
         plan.set(entry.key, entry.value);
@@ -105,7 +127,7 @@ export async function repairRecords(
 
 /** Deletes index entries whose record is missing or no longer has the value. */
 export function removeStale(
-  { plan, reservations }: RepairContext,
+  { plan, plan: { layout }, reservations, dropIndexes }: RepairContext,
   keys: readonly Uint8Array[],
 ): Promise<PageResult> {
   // A dry run has rolled back the entries that it added, but has reserved the unique ones.
@@ -117,16 +139,38 @@ export function removeStale(
     for (const key of keys) {
       const value = plan.get(key);
       if (value === undefined) continue;
-      const parsedEntry = plan.layout.parseEntry(key, value);
+      const name = layout.indexNameOf(key, value);
+      if (name === undefined) {
+        page.warnings.add("keeps keys under its index prefix that are not its index entries");
+        continue;
+      }
+      if (!layout.specs.some((spec) => spec.name === name) && !dropIndexes.includes(name)) {
+        const index = `the index ${JSON.stringify(name)}, which is not in its definition`;
+        if (layout.hasCustomIndexPrefix) {
+          page.warnings.add(
+            `keeps ${index} and may belong to another collection; to delete it, use "dropIndexes"`,
+          );
+          continue;
+        }
+        page.warnings.add(`deletes ${index}`);
+      }
+      const parsedEntry = layout.parseEntry(key, value);
       const owner = parsedEntry && plan.record(parsedEntry.id);
       if (parsedEntry !== undefined && owner?.encoded !== undefined) {
         const { spec } = parsedEntry;
         // The entry is kept if the record's index value cannot be computed. Otherwise a stale entry is deleted
         // only after its replacement, the entry for the current value, exists.
         if (!owner.isDecodable || (spec.isUnique && owner.hasFailure(spec))) continue;
-        const current = entryIn(owner.derived.entries, spec);
-        if (current !== undefined && (equalBytes(current.key, key) || !isPresent(current))) continue;
+        if (hasEntry(owner.derived.entries, { key })) continue;
+        // No short circuit, so that one batch loads all entries.
+        if (entriesIn(owner.derived.entries, spec).map(isPresent).includes(false)) continue;
         page.changed.add(owner.id);
+      } else if (parsedEntry !== undefined && layout.hasCustomIndexPrefix) {
+        page.warnings.add(
+          `deletes entries of ${
+            JSON.stringify(name)
+          } that have no record; if another collection has the same "indexPrefix", reindex it under its own`,
+        );
       }
       plan.set(key, undefined);
       page.removed++;
@@ -135,33 +179,9 @@ export function removeStale(
   });
 }
 
-/**
- * Returns the re-encoded value if it differs from the stored one, or the reason why it cannot be rewritten.
- */
-function reencode(
-  { coding, isSchemaless }: AnyLayout,
-  encoded: Uint8Array,
-): { newValue?: Uint8Array; error?: string } {
-  const decode = (bytes: Uint8Array): unknown => coding.values.decode(copyBytes(bytes));
-  try {
-    const value = decode(encoded);
-    const newValue = coding.encodeValue(value);
-    // Skip built-in, schemaless codecs: re-encoding gains nothing and could lose the precision of numbers
-    // written by clients in other languages.
-    if (isSchemaless || equalBytes(newValue, encoded)) return {};
-    const roundTripped = decode(newValue);
-    // A randomized encoding, such as encryption, never reproduces its bytes, so the values are compared.
-    const isStable = equalBytes(coding.encodeValue(roundTripped), newValue) ||
-      equalBytes(writeCbor(roundTripped), writeCbor(value));
-    return isStable ? { newValue } : { error: "The codec changes the value on each rewrite" };
-  } catch (error) {
-    return { error: formatError(error) };
-  }
-}
-
-function formatError(error: unknown): string {
-  return error instanceof Error && error.cause !== undefined ? `${error} (${error.cause})` : String(error);
-}
-
+const NESTED_REASON =
+  "The key extends another record's, as in a nested collection. If the record belongs here, rewrite it with update(). It would lose";
+const NESTED_WARNING =
+  "rewrites records whose keys extend another record's; check that they are not a nested collection";
 const DUPLICATE_REASON = "Another record has the same value";
 const UNSTABLE_REASON = "The indexed value differs on each read; migrate() stores one";

@@ -8,7 +8,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { json } from "../codec/json.ts";
 import {
   type DerivedEntries,
-  entryIn,
+  entriesIn,
   hasEntry,
   type IndexEntry,
   type IndexSpec,
@@ -45,7 +45,10 @@ export class StoredRecord {
     }
     try {
       for (const version of layout.versioning?.decodeVersions(encoded) ?? [json().decode(encoded)]) {
-        (this.#unvalidatedEntries ??= []).unshift(...layout.deriveEntries(id, version).entries);
+        this.#unvalidatedEntries = [
+          ...layout.deriveEntries(id, version).entries,
+          ...this.#unvalidatedEntries ?? [],
+        ];
       }
     } catch {
       // The bytes are not JSON, or an upgrade failed. Keep the candidates found so far.
@@ -72,8 +75,8 @@ export class StoredRecord {
       return false;
     }
     if (!this.isDecodable) return true;
-    const entry = entryIn(this.derived.entries, spec);
-    if (isSchemaless || (entry !== undefined && hasEntry(this.#unvalidatedEntries ?? [], entry))) {
+    const [entries, unvalidated] = [entriesIn(this.derived.entries, spec), this.#unvalidatedEntries ?? []];
+    if (isSchemaless || (entries.length > 0 && entries.every((entry) => hasEntry(unvalidated, entry)))) {
       return false;
     }
     try {

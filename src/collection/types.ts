@@ -22,6 +22,18 @@ export type IndexValue = TupleItem | readonly [TupleItem, ...TupleItem[]] | unde
 /** Index functions by name. */
 export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
 
+/**
+ * An index with one entry per element, such as `{ multiEntry: (card) => card.tags }`. Each element is an
+ * {@linkcode IndexValue}. A range that covers several elements of a record returns it once for each.
+ */
+export interface MultiEntryIndex<T> {
+  /** Returns the record's index values. Repeated ones count once. */
+  readonly multiEntry: (value: T) => readonly IndexValue[] | ReadonlySet<IndexValue> | undefined;
+}
+
+/** Index functions and multi-entry indexes by name. */
+export type IndexDefinitions<T> = Readonly<Record<string, ((value: T) => IndexValue) | MultiEntryIndex<T>>>;
+
 /** An empty set of indexes. */
 export type NoIndexes = Readonly<Record<never, never>>;
 
@@ -33,7 +45,7 @@ export type DeclaredIndexes<I> = string extends keyof I ? NoIndexes : I;
 
 /** Options of {@linkcode defineCollection}. */
 export interface CollectionOptions<K, V, I, U> {
-  /** The key prefix, such as `"user/"`. */
+  /** The key prefix, such as `"user/"`. The collection owns every key with this prefix. */
   readonly prefix: KeyInput;
   /** Codec of the keys. */
   readonly key: K;
@@ -47,15 +59,17 @@ export interface CollectionOptions<K, V, I, U> {
   /** Unique secondary indexes. */
   readonly unique?: U | undefined;
   /**
-   * The key prefix of the indexes.
+   * The key prefix of the indexes. The collection owns every key with this prefix.
    *
    * @default `"index/" + prefix`
    */
   readonly indexPrefix?: KeyInput | undefined;
 }
 
-/** The return type of an index function, without `undefined`. */
-export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : never;
+/** The return type of an index function, or the element type of a multi-entry one, without `undefined`. */
+export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined>
+  : F extends { readonly multiEntry: (value: never) => Iterable<infer E> | undefined } ? Exclude<E, undefined>
+  : never;
 
 /** The return type of an index function as a tuple. */
 export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
@@ -193,7 +207,7 @@ export interface ReindexProgress {
 
 /** A record that {@linkcode Collection.reindex} could not index. */
 export interface SkippedRecord<K = unknown> {
-  /** The key of the record. */
+  /** The key of the record, or its bytes if the key codec rejects them. */
   readonly key: K;
   /** The name of the index; `undefined` if the value cannot be decoded, which affects all indexes. */
   readonly index: string | undefined;
@@ -214,6 +228,11 @@ export interface ReindexResult<K = unknown> extends ReindexProgress {
 export interface ReindexOptions extends CallOptions {
   /** The prefix passed to `sub()`, if the collection is bound to a sub-view. @default "" */
   readonly within?: KeyInput | undefined;
+  /**
+   * Indexes that were removed from the definition, whose entries to delete. Needed only with a custom
+   * `indexPrefix`, where an unknown index may belong to another collection and is otherwise kept.
+   */
+  readonly dropIndexes?: readonly string[] | undefined;
   /** Called with the totals after each transaction. */
   readonly onProgress?: ((progress: ReindexProgress) => void) | undefined;
 }
@@ -224,6 +243,11 @@ export interface MigrateResult<K = unknown> extends ReindexProgress {
   readonly rewritten: number;
   /** Failures: one per record that cannot be decoded or rewritten, and one per index that rejects a record. */
   readonly failed: number;
+  /**
+   * The stored fields that rewritten records lose, such as `body` or `items[].note`: the first 100, or absent
+   * if there are none. Not available for a custom codec whose bytes are not JSON.
+   */
+  readonly droppedFields?: readonly string[];
   /** The first 1,000 failures. `onProgress` receives all of them. */
   readonly skipped: readonly SkippedRecord<K>[];
 }
@@ -243,6 +267,8 @@ export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
 export interface MigrateOptions<K = unknown> extends CallOptions {
   /** The prefix passed to `sub()`, if the collection is bound to a sub-view. @default "" */
   readonly within?: KeyInput | undefined;
+  /** See {@linkcode ReindexOptions.dropIndexes}. */
+  readonly dropIndexes?: readonly string[] | undefined;
   /** Reports the changes and failures without writing. @default false */
   readonly dryRun?: boolean | undefined;
   /**
@@ -290,6 +316,7 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
    * writers first.
    *
    * A record that is invalid, or that duplicates a unique value, is not rewritten and is reported in `skipped`.
+   * So is one that appears to belong to a nested collection and would lose fields.
    */
   migrate(client: TransactionRunner, options?: MigrateOptions<KeyOut<K>>): Promise<MigrateResult<KeyOut<K>>>;
 }

@@ -70,6 +70,12 @@ export class WritePlan {
     this.#writes.set(key, { value, isInsert });
   }
 
+  /** Whether the transaction has buffered a write of the key. */
+  isWritten(key: Uint8Array): boolean {
+    const kind = this.#view.core.buffer.get(concatBytes(this.#view.prefix, key))?.kind;
+    return kind === "value" || kind === "tombstone";
+  }
+
   isLoaded(key: Uint8Array): boolean {
     return this.#values.has(key);
   }

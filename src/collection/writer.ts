@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
+import { KeySet } from "../bytes/key_map.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { KeyIn, ValueIn, ValueOut } from "../codec/coding.ts";
 import type { Changed } from "../codec/counter.ts";
-import { KeyExistsError, TikvError } from "../errors.ts";
+import { KeyExistsError, TikvError, WriteConflictError } from "../errors.ts";
 import { checkCallOptions, optionNames } from "../config/checks.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import { getViewInternals, runComposite } from "../txn/transaction/composite_call.ts";
+import type { Timestamp } from "../types.ts";
 import { type IndexUpdate, updateIndexes } from "./index_update.ts";
 import type { Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
@@ -33,7 +35,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   readonly #layout: Layout<K, V>;
 
   constructor(txn: Transaction, layout: Layout<K, V>) {
-    super(txn, layout);
+    super(txn, layout, txn.mode === "pessimistic" ? () => recordRead(txn, layout.prefix) : undefined);
     this.#txn = txn;
     this.#layout = layout;
   }
@@ -132,6 +134,12 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const inputEntries = input && !isSchemaless ? layout.deriveEntries(id, input.value).entries : [];
     const aliases = [...next.candidates, ...inputEntries].filter(({ spec }) => spec.isUnique);
     const found: IndexUpdate["found"] = new Map();
+    // A pessimistic lock succeeds even if the record has changed since this transaction read it. Like a plain
+    // put(), a write that may depend on that read must conflict instead of losing an update.
+    const mayDependOnRead = precondition === undefined && hasUnvalidatedRead(txn, layout.prefix);
+    const seen = mayDependOnRead
+      ? await txn.get(key, { signal: options?.signal, timeoutMs: options?.timeoutMs })
+      : undefined;
     return await plan.run(() => {
       const old = plan.record(id);
       // Reads the new entries in the same BatchGet as the record.
@@ -139,19 +147,50 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
         for (const entry of [...aliases, ...isSchemaless ? [] : next.derived.entries]) plan.get(entry.key);
       }
       if (!plan.isComplete || precondition?.(old.encoded) === false) return undefined;
+      if (mayDependOnRead && !plan.isWritten(key) && !isSameValue(seen, old.encoded)) {
+        throw this.#conflictOn(key);
+      }
       if (!old.isDecodable || specs.length === 0) checkVersion(old.encoded);
       updateIndexes(plan, { old, next, aliases, found });
       plan.set(key, encoded);
       return encoded;
     });
   }
+
+  #conflictOn(key: Uint8Array): WriteConflictError {
+    const message =
+      `Write conflict in collection "${this.#layout.name}": the record changed after this transaction read the collection`;
+    return new WriteConflictError(message, {
+      key: concatBytes(getViewInternals(this.#txn).prefix, key),
+      startTs: this.#txn.startTs,
+      conflictTs: 0n as Timestamp,
+      conflictCommitTs: 0n as Timestamp,
+      reason: "pessimistic-retry",
+    });
+  }
 }
 
+function recordRead(txn: Transaction, prefix: Uint8Array): void {
+  const { core, prefix: viewPrefix } = getViewInternals(txn);
+  const prefixes = READ_COLLECTIONS.get(core) ?? new KeySet();
+  prefixes.add(concatBytes(viewPrefix, prefix));
+  READ_COLLECTIONS.set(core, prefixes);
+}
+
+/** A serializable commit validates its reads, and a `current` statement runs again if a key has changed. */
+function hasUnvalidatedRead(txn: Transaction, prefix: Uint8Array): boolean {
+  const { core, core: { reads }, prefix: viewPrefix } = getViewInternals(txn);
+  return reads.readSet === undefined && reads.statement === undefined &&
+    READ_COLLECTIONS.get(core)?.has(concatBytes(viewPrefix, prefix)) === true;
+}
+
+/** The prefixes of the collections that each pessimistic transaction has read without a lock. */
+const READ_COLLECTIONS = new WeakMap<object, KeySet>();
 const UPDATE_OPTION_NAMES: ReadonlySet<string> = optionNames<UpdateOptions>({
   signal: true,
   timeoutMs: true,
   waitMs: true,
 });
-const NESTED_CALLS = ["txn.update", "txn.batchGet", "txn.batchGetForUpdate"] as const;
+const NESTED_CALLS = ["txn.get", "txn.update", "txn.batchGet", "txn.batchGetForUpdate"] as const;
 // Bounds the retries of an update callback that writes its own record.
 const MAX_UPDATE_ATTEMPTS = 1_000;

@@ -28,5 +28,5 @@ test("schema codecs type-check and run with Zod, Valibot and ArkType", async () 
     .output();
   const output = new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
   assert.equal(code, 0, output);
-  assert.match(output, /\b7 passed/);
+  assert.match(output, /\b8 passed/);
 });

@@ -12,6 +12,7 @@ import {
   type Snapshot,
   type Transaction,
 } from "../../mod.ts";
+import type { SchemaOptions, StandardSchema } from "../../src/codec/mod.ts";
 import { type Collection, defineCollection, type EntryOf, type NoIndexes } from "../../src/collection/mod.ts";
 
 interface User {
@@ -90,3 +91,63 @@ test("collection types are inferred from the definition", () => {
   assertType<Same<EntryOf<typeof users>, User>>();
   void [checkTransaction, checkReaders, Repository];
 });
+
+async function checkMultiEntry(snapshot: Snapshot): Promise<void> {
+  const cards = defineCollection({
+    prefix: "card/",
+    key: codec.utf8,
+    value: codec.json<{ tags: ("bug" | "ui")[]; ids?: number[]; at: number }>(),
+    indexes: {
+      byTag: { multiEntry: (card) => card.tags },
+      byTagAndTime: { multiEntry: (card) => card.tags.map((tag) => [tag, card.at] as const) },
+      byTime: (card) => card.at,
+    },
+    unique: { byId: { multiEntry: (card) => card.ids } },
+  });
+  const { byTag, byTagAndTime, byId } = cards.in(snapshot);
+  assertType<Same<Parameters<typeof byTag.find>[0], "bug" | "ui">>();
+  assertType<Same<Parameters<typeof byId.get>[0], number>>();
+  await byTagAndTime.scan({ prefix: ["ui"] }).toArray();
+  // @ts-expect-error: a lookup takes one element
+  byTag.find(["ui"]);
+  // @ts-expect-error: the first item is a tag
+  byTagAndTime.scan({ prefix: [1] });
+  defineCollection({
+    prefix: "x/",
+    ...users.codecs,
+    // @ts-expect-error: a string is not a list of elements
+    indexes: { byCity: { multiEntry: (user) => user.city } },
+  });
+}
+void checkMultiEntry;
+
+function checkUpgrades(
+  schema: StandardSchema<{ email: string; role: "admin" | "guest"; tags: string[] }>,
+): void {
+  codec.json(schema, {
+    upgrades: [() => 1, (old: { email: string }) => ({ ...old, role: "guest", tags: [] })],
+  });
+  codec.json(schema, { upgrades: [() => ({ email: "", role: "guest", tags: [] })] });
+  // An upgrade may describe only some fields, or give them a wider type.
+  codec.json(schema, { upgrades: [(old: { role: string }) => ({ ...old, tags: [] })] });
+  codec.json(schema, { upgrades: [(old: unknown) => old], downgrade: ({ email }) => ({ email }) });
+  // @ts-expect-error: not an object
+  codec.json(schema, { upgrades: [() => 42] });
+  // @ts-expect-error: the result is missing
+  codec.json(schema, { upgrades: [(_: object) => {}] });
+  // @ts-expect-error: the type of a field is wrong
+  codec.structured(schema, { upgrades: [(old: { email: string }) => ({ ...old, tags: "none" })] });
+}
+void checkUpgrades;
+
+function checkGenericUpgrades<I, O>(
+  schema: StandardSchema<I, O>,
+  upgrade: (old: string) => I,
+  options: SchemaOptions<O>,
+): void {
+  codec.json(schema, { upgrades: [upgrade] });
+  codec.json(schema, { upgrades: [(old: unknown) => old] });
+  codec.json<I, O>(schema, options);
+  codec.json(schema, options);
+}
+void checkGenericUpgrades;

@@ -266,6 +266,16 @@ export type ClientEvent = {
   readonly address: string;
   readonly waiting: number;
 } | {
+  readonly type: "admission";
+  readonly address: string;
+  readonly lane: "reads" | "writes";
+  readonly window: number | undefined;
+  readonly waiting: number;
+  readonly queueMs: number;
+  readonly rejected: number;
+} | {
+  readonly type: "call-rejected";
+} | {
   readonly type: "idle-close";
   readonly stores: number;
   readonly durationMs: number;
@@ -481,6 +491,7 @@ export interface ClientOptions {
   readonly overloadThreshold?: number | undefined;
   readonly compression?: "none" | "gzip" | undefined;
   readonly maxInFlightRequests?: number | undefined;
+  readonly maxPendingCalls?: number | undefined;
   readonly regionConcurrency?: number | undefined;
   readonly maxConcurrentParts?: number | undefined;
   readonly regionCacheBytes?: number | undefined;

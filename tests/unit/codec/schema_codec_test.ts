@@ -31,7 +31,9 @@ test("decode() throws a codec error for a newer version, a malformed header or a
     assert.throws(() => lists.decode(utf8.encode(stored)), { kind: "codec" }, stored);
   }
   for (const upgrade of [() => assert.fail("no"), () => Promise.reject(new Error("no"))]) {
-    assert.throws(() => json(LIST, { upgrades: [upgrade] }).decode(utf8.encode("1")), { kind: "codec" });
+    assert.throws(() => json(LIST, { upgrades: [upgrade as () => unknown] }).decode(utf8.encode("1")), {
+      kind: "codec",
+    });
   }
   assert.throws(() => json().decode(lists.encode([7])), { kind: "codec" });
   assert.throws(() => structured().decode(structured(LIST, { upgrades: UPGRADES }).encode([7])), {
@@ -69,3 +71,22 @@ test("json() rejects an invalid schema or invalid options", () => {
     assert.throws(() => json(LIST, options as never), TypeError);
   }
 });
+
+for (const [name, format] of [["json", json], ["structured", structured]] as const) {
+  test(`a downgrade to ${name} is used whatever the order of fields, unless it loses one`, () => {
+    type Fields = Record<string, unknown>;
+    const users = format(schemaOf((user: Fields) => user), {
+      upgrades: [(old: Fields) => ({ ...old, tags: [], home: { ...old["home"] as Fields, zip: 0 } })],
+      downgrade: ({ tags: _, home, ...rest }) => ({ ...rest, home: { city: (home as Fields)["city"] } }),
+    });
+    const user = { tags: [], home: { zip: 0, city: "Oslo" }, email: "a@x", nick: "x" };
+    assert.deepEqual(format().decode(users.encode(user)), {
+      email: "a@x",
+      nick: "x",
+      home: { city: "Oslo" },
+    });
+    for (const newer of [{ ...user, tags: ["t"] }, { ...user, home: { zip: 1, city: "Oslo" } }]) {
+      assert.equal(utf8.decode(users.encode(newer).subarray(0, 3)), "v2:");
+    }
+  });
+}

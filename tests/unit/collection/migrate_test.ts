@@ -181,7 +181,7 @@ test("migrate() rewrites records with a randomized codec, as in encryption key r
   }));
 
 test("Reservations calls onFull once at capacity and keeps its existing entries", () => {
-  const spec = { name: "byEmail", isUnique: true, extract: () => undefined };
+  const spec = { name: "byEmail", isUnique: true, isMultiEntry: false, extract: () => undefined };
   const entry = (key: number, owner = key) => ({
     spec,
     key: Uint8Array.of(key),
