@@ -15,7 +15,7 @@ import {
 } from "../commit/commit_state.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
-import { createValidator, planCommit, type TxnCommitPlan } from "./plan.ts";
+import { createValidator, type OnReserved, planCommit, type TxnCommitPlan } from "./plan.ts";
 import { invokeCallback } from "../context.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import type { CommitInfo } from "./options.ts";
@@ -32,7 +32,17 @@ export interface CommitContext {
   readonly onStart: (commitState: CommitState) => void;
 }
 
-export async function commitWrites(context: CommitContext, operation: Operation): Promise<CommitResult> {
+export function commitWrites(context: CommitContext, operation: Operation): Promise<CommitResult> {
+  if (context.data.buffer.versionstamped.length === 0) return planAndCommit(context, operation);
+  let release: (() => void) | undefined;
+  return planAndCommit(context, operation, (end) => release = end).finally(() => release?.());
+}
+
+async function planAndCommit(
+  context: CommitContext,
+  operation: Operation,
+  onReserved?: OnReserved,
+): Promise<CommitResult> {
   const { data, onStart } = context;
   const { txn, settings, locks, reads, pipeline } = data;
   if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.needsFlush)) {
@@ -40,7 +50,7 @@ export async function commitWrites(context: CommitContext, operation: Operation)
   }
   if (data.guards !== undefined) await data.guards.check(data.buffer, storedValueReader(data), operation);
   const isContended = await data.hooks?.beforeCommit(data, operation);
-  const plan = await planCommit(data, operation, { isContended });
+  const plan = await planCommit(data, operation, { isContended, onReserved });
   if (plan === undefined) {
     // Validate even without writes: locking reads and `current` statements may have read at different
     // timestamps.

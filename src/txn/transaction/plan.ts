@@ -5,7 +5,7 @@ import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
-import { copyBytes } from "../../bytes/concat.ts";
+import { concatBytes, copyBytes } from "../../bytes/concat.ts";
 import { keyExistsMessage, redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
@@ -49,6 +49,9 @@ export interface TxnCommitPlan {
   readonly stamp?: CommitterOptions["stamp"];
 }
 
+/** Receives the function that ends the commit's reservation; see {@linkcode versionstampWrites}. */
+export type OnReserved = ((release: () => void) => void) | undefined;
+
 /**
  * Plans the commit, or returns undefined if there is nothing to commit.
  *
@@ -63,7 +66,8 @@ export interface TxnCommitPlan {
 export async function planCommit(
   data: TransactionData,
   operation: Operation,
-  { isContended }: Pick<CommitterOptions, "isContended"> = {},
+  { isContended, onReserved }: Pick<CommitterOptions, "isContended"> & { readonly onReserved?: OnReserved } =
+    {},
 ): Promise<TxnCommitPlan | undefined> {
   const { isPessimistic } = data.settings;
   if (isPessimistic && !hasWrites(data)) {
@@ -95,7 +99,7 @@ export async function planCommit(
   );
   const versionstamped = data.buffer.versionstamped.length === 0
     ? undefined
-    : await versionstampWrites(data, operation);
+    : await versionstampWrites(data, operation, onReserved);
   if (versionstamped !== undefined) {
     for (const mutation of versionstamped.mutations) mutations.push(mutation);
     mutations.sort((a, b) => compareBytes(a.key, b.key));
@@ -378,14 +382,24 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
  *   `max_commit_ts`, and readers cannot push it (`actions/check_txn_status.rs`). If one lock fell back, only
  *   the owner can commit.
  * - In 2PC the owner checks each commit timestamp, including the new one after a reader's push.
+ *
+ * The commit first reserves its turn at the log's store. Its requests then skip the client's queue, so that
+ * waiting for an overloaded store does not count against the window.
  */
 export async function versionstampWrites(
   { buffer, txn, locksWrites }: TransactionData,
   operation: Operation,
+  onReserved?: OnReserved,
 ): Promise<{ readonly stamp: CommitVersionstamp; readonly mutations: readonly CommitMutation[] }> {
   const writes = [...buffer.versionstamped];
   for (const prepare of new Set(writes.map(({ prepare }) => prepare))) {
     await operation.deadline.race(prepare(), "open the log");
+  }
+  const { prefix, windowMs } = writes.reduce((min, write) => write.windowMs < min.windowMs ? write : min);
+  const { regions, reserve } = txn.session.routing;
+  if (onReserved !== undefined && reserve !== undefined) {
+    const end = concatBytes(prefix, Uint8Array.of(0xff));
+    onReserved(await reserve(regions.peek(end) ?? await regions.locate(end, operation), operation, windowMs));
   }
   const ts = await txn.session.oracle.timestamp(operation);
   const toDeadlineTs = (windowMs: number): Timestamp => ts + timestampOf(BigInt(windowMs), 0n) as Timestamp;
@@ -399,7 +413,6 @@ export async function versionstampWrites(
     // the transaction's rollback record.
     return { op: "insert", key, value, assertion: "none", check: locksWrites ? "constraint" : "none" };
   });
-  const windowMs = writes.reduce((min, { windowMs }) => Math.min(min, windowMs), Infinity);
   return { stamp: { ts, deadlineTs: toDeadlineTs(windowMs) }, mutations };
 }
 

@@ -140,3 +140,43 @@ test("log: an outage causes the warnings of one follower", () =>
     const count = warnings.filter((warning) => warning.includes("Reading a log")).length;
     assert.ok(count >= 1 && count <= 6, `${count} warnings`);
   }));
+
+/** The service times of the store with the log and of the store with the other keys, if it is another one. */
+const BURSTS = {
+  "in one region": { mode: "optimistic", logMs: 2 },
+  "in pessimistic mode": { mode: "pessimistic", logMs: 1 },
+  "that also write to a faster store": { mode: "optimistic", logMs: 1, otherMs: 0.2 },
+  "that also write to a slower store": { mode: "optimistic", logMs: 0.2, otherMs: 1 },
+} as const;
+
+for (const [name, burst] of Object.entries(BURSTS)) {
+  const regions = "otherMs" in burst ? 2 : 1;
+  test(`log: 5,000 concurrent appending transactions ${name} commit with few extra prewrites`, () =>
+    inVirtualTime(
+      { stores: 3, splitKeys: regions === 2 ? ["m"] : [], scatterRegions: true, tsoStepMs: 50 },
+      async (fixture) => {
+        const { client, counts } = await openCounting(fixture);
+        const stores = new Set<bigint>();
+        for (
+          const [key, serviceMs] of [["log/", burst.logMs], [
+            "order/",
+            "otherMs" in burst ? burst.otherMs : burst.logMs,
+          ]] as const
+        ) {
+          const storeId = (await client.pd.region(key))?.leader?.storeId ?? assert.fail();
+          fixture.cluster.setStoreCapacity(storeId, { serviceMs, concurrency: 1 });
+          stores.add(storeId);
+        }
+        assert.equal(stores.size, regions);
+        const commits = Array.from({ length: 5_000 }, (_, index) =>
+          client.transaction((txn) => {
+            txn.put(`order/${index}`, "tea");
+            log.in(txn).append(String(index));
+          }, { mode: burst.mode }));
+        const [values] = await Promise.all([take(client, 5_000), ...commits]);
+        assert.equal(new Set(values).size, 5_000);
+        const prewrites = (counts.get("KvPrewrite") ?? Infinity) / 5_000 / regions;
+        assert.ok(prewrites < 1.5, `${prewrites} prewrites per commit and region`);
+      },
+    ));
+}
