@@ -143,7 +143,8 @@ function toLogFile({ file, header, checkpoint }: SegmentScan): LogFile[] {
   if (header?.type !== "log" || parsed === undefined) return [];
   const { fromTs, previous = "" } = header;
   if (parsed.type === "log") {
-    return parsed.ts === fromTs ? [{ ...file, fromTs, toTs: parsed.toTs, previous, id: parsed.id }] : [];
+    const isWellNamed = parsed.ts === fromTs && parsed.toTs > fromTs;
+    return isWellNamed ? [{ ...file, fromTs, toTs: parsed.toTs, previous, id: parsed.id }] : [];
   }
   const { ts: toTs = fromTs, entries = 0, bytes = file.bytes, sha256 = "" } = checkpoint ?? {};
   const id = parsed.id === "" ? "" : fileIdOf(sha256);

@@ -10,7 +10,7 @@ import { hex } from "../../src/bytes/hex.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { tikvOk } from "../helpers/command_line.ts";
 
-for (const [version, files] of [[1, 5], [2, 11]]) {
+for (const [version, files] of [[1, 5], [2, 11], [3, 11]]) {
   const FIXTURE = fileURLToPath(new URL(`backup_${version}/`, import.meta.url));
 
   test(

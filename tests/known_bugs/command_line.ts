@@ -35,4 +35,39 @@ export const COMMAND_LINE: readonly KnownBug[] = [
       failure: "changes --prefix user/",
     },
   },
+  {
+    name: "backup-joins-two-histories",
+    effect: "An off-site copy that received a fork restores a state that never existed",
+    from: "506cc425",
+    patches: [{
+      file: "cli/backup/histories.ts",
+      text: "if (branches.length === 0) return false;",
+      replacement: "return branches.length > 0;",
+    }, {
+      file: "cli/backup/histories.ts",
+      text: "const files = filesOfPath(path);",
+      replacement:
+        "const files = { logs, snapshots: listing.snapshots.toSorted((a, b) => Number(a.ts - b.ts)) };",
+    }],
+    caughtBy: {
+      file: "tests/compat/backup_upgrade_test.ts",
+      filter: "a forked copy",
+      failure: "files verified",
+    },
+  },
+  {
+    name: "gc-passes-backup-while-it-catches-up",
+    effect: "A backup that is resumed in time loses its log to GC during the catch-up",
+    from: "506cc425",
+    patches: [{
+      file: "cli/backup/backup_run.ts",
+      text: 'this.#state = "catching up";',
+      replacement: 'this.#state = "catching up"; await this.#barrier.endCatchUp();',
+    }],
+    caughtBy: {
+      file: "tests/cli/backup/outages_test.ts",
+      filter: "holds back GC while it catches up",
+      failure: "pass --snapshot to continue after a gap",
+    },
+  },
 ];

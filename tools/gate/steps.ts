@@ -168,7 +168,11 @@ const MEMORY = testFiles("protocol/client/memory_cost_test.ts");
 const SIMULATOR = testFiles("simulation/simulator_test.ts");
 const JSR_ROUTE = testFiles("pack/jsr_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
-const BACKUP = testFiles(...["accidents", "files", "gaps"].map((what) => `cli/backup/${what}_test.ts`));
+const BACKUP = testFiles(
+  ...["accidents", "alarms", "files", "gaps", "histories", "outages"].map((what) =>
+    `cli/backup/${what}_test.ts`
+  ),
+);
 const CLI_COMMANDS = testFiles("cli/commands");
 const SELF_TESTS = testFiles("tools/gate_test.ts", "tools/known_bugs_test.ts");
 const HTTP2 = ["calls", "connections", "peers", "tls"].map((what) => `runtime/http2_${what}_test.ts`);

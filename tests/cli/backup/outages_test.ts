@@ -2,7 +2,7 @@
 // Trouble that must not stop a backup or a restore.
 
 import assert from "node:assert/strict";
-import { mkdir } from "node:fs/promises";
+import { mkdir, rm } from "node:fs/promises";
 import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
@@ -12,6 +12,7 @@ import {
   startBackupFixture,
   startCli,
   stateOf,
+  untilRestorable,
 } from "../../helpers/backup_fixture.ts";
 import { tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
@@ -75,6 +76,23 @@ test("a full temporary directory leaves a snapshot unconfirmed, and the log cont
     26,
     false,
   ]]);
+});
+
+test("a feed that cannot spill to the temporary directory uses the backup directory", async () => {
+  await using fixture = await startBackupFixture();
+  const { directory, connectArgs, client } = fixture;
+  const env = { TMPDIR: `${directory}.tmp` };
+  await mkdir(env.TMPDIR);
+  await using cli = await startCli([...connectArgs, "backup", directory, "--prefix", "a/"], { env });
+  for (const key of ["a/x", "a/y"]) {
+    await untilRestorable(directory, await fixture.write({ [key]: "1" }), cli);
+  }
+  await rm(env.TMPDIR, { recursive: true });
+  const values = Array.from({ length: 12 }, (_, at) => [`a/${at}`, "v".repeat(1 << 20)]);
+  await untilRestorable(directory, await fixture.write(Object.fromEntries(values)), cli);
+  assert.match(cli.output, /could not sort the log in TMPDIR .* using the backup directory instead/);
+  assertExit(await fixture.restore("latest", "--to-prefix", "b/"), 0, /^14 entries restored/);
+  assert.equal(await (await client.snapshot()).count({ prefix: "b/" }), 14);
 });
 
 test("a restore waits through an outage and lost responses, and counts each key once", async () => {
