@@ -41,7 +41,7 @@ func buffer(arguments []string) {
 	count := flags.Int("keys", 1_000_000, "how many keys")
 	rounds := flags.Int("rounds", 3, "how often; the best counts")
 	check(flags.Parse(arguments))
-	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{})
+	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
 
 	client, err := txnkv.NewClient([]string{*pd})
 	check(err)

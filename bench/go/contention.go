@@ -43,7 +43,7 @@ type contentionJob struct {
 // contention runs the job on the standard input, and prints the Result of contention_run.ts. A call is retried
 // after any error with the backoff of client.transaction(), for up to 20 s.
 func contention() {
-	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{})
+	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
 	var job contentionJob
 	check(json.NewDecoder(os.Stdin).Decode(&job))
 	client, err := txnkv.NewClient([]string{strings.TrimPrefix(job.PD, "http://")})
@@ -119,7 +119,7 @@ func (job *contentionJob) attempt(ctx context.Context, client *txnkv.Client, cou
 			if err != nil && !tikverr.IsErrNotFound(err) {
 				return err
 			}
-			values[name] = value
+			values[name] = value.Value
 			continue
 		}
 		ts, err := client.GetTimestamp(ctx)

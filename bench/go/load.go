@@ -66,7 +66,7 @@ func load(arguments []string) {
 	flags.Float64Var(&one.seconds, "seconds", 2, "how long to measure; a quarter of it is warm-up before")
 	flags.Float64Var(&one.rate, "rate", 0, "calls a second of all goroutines; 0 for as many as they can")
 	check(flags.Parse(arguments))
-	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{})
+	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
 
 	client := &subject{pd: *pd}
 	defer client.close()

@@ -142,11 +142,6 @@ func (p *placementDriver) GetClusterConfig(context.Context, *pdpb.GetClusterConf
 	return &pdpb.GetClusterConfigResponse{Header: p.header(), Cluster: &metapb.Cluster{Id: clusterID, MaxPeerCount: 1}}, nil
 }
 
-// The stub runs no GC.
-func (p *placementDriver) GetGCState(context.Context, *pdpb.GetGCStateRequest) (*pdpb.GetGCStateResponse, error) {
-	return &pdpb.GetGCStateResponse{Header: p.header(), GcState: &pdpb.GCState{}}, nil
-}
-
 func (p *placementDriver) GetRegion(context.Context, *pdpb.GetRegionRequest) (*pdpb.GetRegionResponse, error) {
 	return &pdpb.GetRegionResponse{Header: p.header(), Region: p.region(), Leader: leader()}, nil
 }

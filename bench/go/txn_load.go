@@ -79,7 +79,11 @@ func runTxn(ctx context.Context, client *txnkv.Client, keys [][]byte, path strin
 	}
 	txnPaths[path](txn)
 	if path == "pessimistic" {
-		lock := kv.NewLockCtx(txn.StartTS(), kv.LockAlwaysWait, time.Now())
+		forUpdateTS, err := client.GetTimestamp(ctx)
+		if err != nil {
+			return err
+		}
+		lock := kv.NewLockCtx(forUpdateTS, kv.LockAlwaysWait, time.Now())
 		if err := txn.LockKeys(ctx, lock, keys...); err != nil {
 			return err
 		}

@@ -2,7 +2,7 @@
 // A playground on TCP ports, with client-go in a subprocess and this client in-process.
 
 import type { Interceptor } from "../../mod.ts";
-import { Playground } from "../../src/playground/mod.ts";
+import { Playground, type PlaygroundVersion } from "../../src/playground/mod.ts";
 import { GoClient } from "./go_client.ts";
 import { connectOurs, type OurClient } from "./our_client.ts";
 import { writeIdentities } from "./tls_files.ts";
@@ -10,6 +10,7 @@ import { writeIdentities } from "./tls_files.ts";
 export interface PairOptions {
   readonly api: "v1" | "v2";
   readonly withTls?: boolean;
+  readonly version?: PlaygroundVersion;
   readonly splitKeys?: readonly string[];
 }
 
@@ -45,6 +46,7 @@ export async function startPair(program: string, options: PairOptions): Promise<
     const cluster = track(
       await Playground.start({
         stores: 3,
+        version: options.version,
         apiVersion: api,
         dataMode: "txn",
         keyspaces: keyspace === undefined ? [] : [keyspace],

@@ -225,18 +225,6 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "commit is undetermined if the store reports an undetermined result for the primary",
-    run: async (context) => {
-      const { client1, pair, key } = context;
-      for (const [commit, method] of [["2pc", "KvCommit"], ["1pc", "KvPrewrite"]] as const) {
-        const txn = await client1.begin({ commit });
-        await txn.put(key("a"), "new");
-        using _rule = pair.cluster.faults.add({ method, key: key("a") }, fault.undeterminedResult());
-        assert.equal(await errorKindOf(txn.commit()), "undetermined");
-      }
-    },
-  },
-  {
     name: "async commit succeeds after splits and a leader transfer",
     run: async (context) => {
       const { client1, pair, key } = context;

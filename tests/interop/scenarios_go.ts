@@ -145,8 +145,8 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-/** Must run last, because it advances the cluster's GC safe point. */
-export const LAST_SCENARIO: Scenario = {
+/** Needs its own cluster, because it advances the GC safe point. */
+export const GC_SCENARIO: Scenario = {
   name: "both clients reject reads below the GC safe point",
   run: async (context) => {
     const { pair, key } = context;

@@ -6,11 +6,23 @@ import { UndeterminedError } from "../../mod.ts";
 import { fault } from "../../src/playground/mod.ts";
 import { until } from "../helpers/until.ts";
 import { assertContent, type Scenario, write } from "./scenario.ts";
-import { contentOf } from "./txn_client.ts";
+import { contentOf, errorKindOf } from "./txn_client.ts";
 
 const TEXT = new TextDecoder();
 
 export const OUR_SCENARIOS: readonly Scenario[] = [
+  {
+    name: "commit is undetermined if the store reports an undetermined result for the primary",
+    run: async (context) => {
+      const { client1, pair, key } = context;
+      for (const [commit, method] of [["2pc", "KvCommit"], ["1pc", "KvPrewrite"]] as const) {
+        const txn = await client1.begin({ commit });
+        await txn.put(key("a"), "new");
+        using _rule = pair.cluster.faults.add({ method, key: key("a") }, fault.undeterminedResult());
+        assert.equal(await errorKindOf(txn.commit()), "undetermined");
+      }
+    },
+  },
   {
     name: "a current-read statement is retried within its transaction after a write conflict",
     run: async (context) => {

@@ -113,7 +113,8 @@ async function runAll(
   path: string,
   { api, isOurs }: { readonly api: "v1" | "v2"; readonly isOurs: boolean },
 ): Promise<ReadonlyMap<string, unknown>> {
-  await using pair = await startPair(path, { api, splitKeys: ["m", "t"] });
+  // The pinned client-go has the GC protocol of PD 8.5.
+  await using pair = await startPair(path, { api, version: "8.5", splitKeys: ["m", "t"] });
   const actions = [...Object.keys(ACTIONS), "wait"] as ActionName[];
   const abandonedTxns = CRASH_POINTS.flatMap((step) => actions.map((action) => ({ step, action }))).map((
     abandonedTxn,

@@ -8,7 +8,7 @@ import { goProgram } from "../../tools/native_programs.ts";
 import { type PairOptions, startPair } from "./pair.ts";
 import { REGION_STARTS, type Scenario, type ScenarioContext } from "./scenario.ts";
 import { COMMIT_SCENARIOS } from "./scenarios_commit.ts";
-import { FAIR_SCENARIOS, LAST_SCENARIO, PIPELINED_SCENARIOS } from "./scenarios_go.ts";
+import { FAIR_SCENARIOS, GC_SCENARIO, PIPELINED_SCENARIOS } from "./scenarios_go.ts";
 import { LOCK_SCENARIOS } from "./scenarios_lock.ts";
 import { OUR_SCENARIOS } from "./scenarios_ours.ts";
 import { READ_SCENARIOS } from "./scenarios_read.ts";
@@ -32,7 +32,7 @@ const THIS_CLIENT_RUNS: readonly ScenarioRun[] = OUR_SCENARIOS.map((scenario) =>
   scenario,
   isGoFirst: false,
 }));
-const CLIENT_GO_RUNS: readonly ScenarioRun[] = [...FAIR_SCENARIOS, ...PIPELINED_SCENARIOS, LAST_SCENARIO].map(
+const CLIENT_GO_RUNS: readonly ScenarioRun[] = [...FAIR_SCENARIOS, ...PIPELINED_SCENARIOS].map(
   (
     scenario,
   ) => ({
@@ -41,6 +41,11 @@ const CLIENT_GO_RUNS: readonly ScenarioRun[] = [...FAIR_SCENARIOS, ...PIPELINED_
     isGoFirst: true,
   }),
 );
+const GC_RUNS: readonly ScenarioRun[] = [{
+  name: `client-go: ${GC_SCENARIO.name}`,
+  scenario: GC_SCENARIO,
+  isGoFirst: true,
+}];
 
 const CONFIGS: Readonly<Record<string, PairOptions & { readonly runs: readonly ScenarioRun[] }>> = {
   "v1": { api: "v1", runs: [...TWO_CLIENT_RUNS, ...THIS_CLIENT_RUNS, ...CLIENT_GO_RUNS] },
@@ -50,6 +55,9 @@ const CONFIGS: Readonly<Record<string, PairOptions & { readonly runs: readonly S
       !PIPELINED_SCENARIOS.includes(scenario)
     ),
   },
+  // The pinned client-go has the GC protocol of PD 8.5.
+  "v1 on 8.5": { api: "v1", version: "8.5", runs: GC_RUNS },
+  "v2 on 8.5": { api: "v2", version: "8.5", runs: GC_RUNS },
   "v1 over mutual TLS": {
     api: "v1",
     withTls: true,

@@ -3,7 +3,12 @@
 package main
 
 import (
+	"bytes"
 	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -48,9 +53,9 @@ func httpCases() []testCase {
 			from, err := client.GetRegionsByKeyRange(t.ctx, router.NewKeyRange(start, nil), 2)
 			t.must("GetRegionsByKeyRange", err)
 			t.isTrue("GetRegionsByKeyRange", from.Count > 0 && from.Regions[0].ID == region.ID, from)
-			siblings, err := client.GetRegionSiblingsByID(t.ctx, uint64(region.ID))
-			t.must("GetRegionSiblingsByID", err)
-			t.isTrue("GetRegionSiblingsByID", slices.ContainsFunc(siblings.Regions, func(r pdhttp.RegionInfo) bool { return r.EndKey == region.StartKey }), siblings)
+			var siblings pdhttp.RegionsInfo
+			t.must("siblings", json.Unmarshal(t.requestHTTP("GET", fmt.Sprint("regions/sibling/", region.ID), nil), &siblings))
+			t.isTrue("siblings", slices.ContainsFunc(siblings.Regions, func(r pdhttp.RegionInfo) bool { return r.EndKey == region.StartKey }), siblings)
 			status, err := client.GetRegionStatusByKeyRange(t.ctx, router.NewKeyRange(nil, nil), false)
 			t.must("GetRegionStatusByKeyRange", err)
 			t.isTrue("GetRegionStatusByKeyRange", status.Count >= int(all.Count) && status.StorageSize > 0, status)
@@ -122,16 +127,16 @@ func httpCases() []testCase {
 				// Not every store implementation executes merges.
 				t.must("merge", errUnsupported)
 			}
-			client, keys := t.connectHTTP(), t.keys(2)
+			keys := t.keys(2)
 			t.must("split", t.requestSplit(keys...))
 			pd := t.connect().GetPDClient()
 			source, err := pd.GetRegion(t.ctx, keys[0])
 			t.must("GetRegion", err)
 			target, err := pd.GetRegion(t.ctx, keys[1])
 			t.must("GetRegion", err)
-			t.must("CreateOperators", client.CreateOperators(t.ctx, map[string]any{
+			t.requestHTTP("POST", "operators", map[string]any{
 				"name": "merge-region", "source_region_id": source.Meta.GetId(), "target_region_id": target.Meta.GetId(),
-			}))
+			})
 			t.until("the regions are merged", 20*time.Second, func() bool {
 				merged, err := pd.GetRegion(t.ctx, keys[0])
 				return err == nil && merged.Meta.GetId() == target.Meta.GetId()
@@ -164,4 +169,27 @@ func (t *caseRun) connectHTTP() pdhttp.Client {
 	client := pdhttp.NewClient("interop", t.members(), pdhttp.WithTLSConfig(config))
 	t.cleanups = append(t.cleanups, client.Close)
 	return client
+}
+
+// requestHTTP sends a request for which the pinned client has no method, and returns the response body.
+func (t *caseRun) requestHTTP(method, path string, input any) []byte {
+	security := t.security()
+	config, err := security.ToTLSConfig()
+	t.must("ToTLSConfig", err)
+	var body []byte
+	if input != nil {
+		body, err = json.Marshal(input)
+		t.must(path, err)
+	}
+	url := t.connectPD().GetLeaderURL() + "/pd/api/v1/" + path
+	request, err := http.NewRequestWithContext(t.ctx, method, url, bytes.NewReader(body))
+	t.must(path, err)
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	response, err := client.Do(request)
+	t.must(path, err)
+	defer response.Body.Close()
+	output, err := io.ReadAll(response.Body)
+	t.must(path, err)
+	t.isTrue(path, response.StatusCode == http.StatusOK, string(output))
+	return output
 }

@@ -64,7 +64,7 @@ func main() {
 	flags.UintVar(&s.seed, "seed", 1, "seed of the workload")
 	flags.IntVar(&s.calls, "calls", 300, "calls of the workload")
 	_ = flags.Parse(os.Args[2:])
-	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{})
+	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
 
 	switch os.Args[1] {
 	case "list":

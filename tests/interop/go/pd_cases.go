@@ -25,13 +25,12 @@ func pdCases() []testCase {
 			client := t.connectPD()
 			members, err := client.GetAllMembers(t.ctx)
 			t.must("GetAllMembers", err)
-			t.isTrue("GetAllMembers: cluster id", members.GetHeader().GetClusterId() != 0, members.GetHeader())
-			t.equal("GetClusterID", client.GetClusterID(t.ctx), members.GetHeader().GetClusterId())
-			t.isTrue("GetLeaderURL "+client.GetLeaderURL(), slices.Contains(members.GetLeader().GetClientUrls(), client.GetLeaderURL()), members.GetLeader())
-			named := slices.ContainsFunc(members.Members, func(m *pdpb.Member) bool {
-				return m.GetMemberId() == members.GetLeader().GetMemberId()
-			})
-			t.isTrue("GetAllMembers: the leader is a member", named, members.Members)
+			t.isTrue("GetClusterID", client.GetClusterID(t.ctx) != 0, client.GetClusterID(t.ctx))
+			leader, err := t.connectHTTP().GetLeader(t.ctx)
+			t.must("GetLeader", err)
+			t.isTrue("GetLeaderURL "+client.GetLeaderURL(), slices.Contains(leader.GetClientUrls(), client.GetLeaderURL()), leader)
+			named := slices.ContainsFunc(members, func(m *pdpb.Member) bool { return m.GetMemberId() == leader.GetMemberId() })
+			t.isTrue("GetAllMembers: the leader is a member", named, members)
 		}},
 		{"[PD-031] [PD-032] 10,000 concurrent GetTS() calls return distinct timestamps, newer than earlier ones", everyAPI, func(t *caseRun) {
 			t.timestamps(t.connectPD())
@@ -182,7 +181,7 @@ func pdCases() []testCase {
 }
 
 func (t *caseRun) connectPD() pd.Client {
-	client, err := pd.NewClientWithContext(t.ctx, "interop", t.members(), pd.SecurityOption{CAPath: t.security().ClusterSSLCA, CertPath: t.security().ClusterSSLCert, KeyPath: t.security().ClusterSSLKey})
+	client, err := pd.NewClientWithContext(t.ctx, t.members(), pd.SecurityOption{CAPath: t.security().ClusterSSLCA, CertPath: t.security().ClusterSSLCert, KeyPath: t.security().ClusterSSLKey})
 	t.must("pd.NewClient", err)
 	t.cleanups = append(t.cleanups, client.Close)
 	return client

@@ -15,9 +15,9 @@ func rawCases() []testCase {
 	return []testCase{
 		{"[RAW-001] [RAW-003] NewClientWithOpts() connects and returns the cluster ID", everyAPI, func(t *caseRun) {
 			client := t.connect()
-			members, err := client.GetPDClient().GetAllMembers(t.ctx)
-			t.must("GetAllMembers", err)
-			t.equal("ClusterID", client.ClusterID(), members.GetHeader().GetClusterId())
+			members, err := t.connectHTTP().GetMembers(t.ctx)
+			t.must("GetMembers", err)
+			t.equal("ClusterID", client.ClusterID(), members.Header.GetClusterId())
 			t.equal("GetPDClient().GetClusterID", client.GetPDClient().GetClusterID(t.ctx), client.ClusterID())
 		}},
 		{"[RAW-002] Close() twice is harmless, and a second client works after it", everyAPI, func(t *caseRun) {

@@ -153,7 +153,7 @@ func kindOf(err error) string {
 		exists    *tikverr.ErrKeyExist
 		deadlock  *tikverr.ErrDeadlock
 		assertion *tikverr.ErrAssertionFailed
-		collected *tikverr.ErrTxnAbortedByGC
+		collected *tikverr.ErrGCTooEarly
 		retryable *tikverr.ErrRetryable
 		entry     *tikverr.ErrEntryTooLarge
 		key       *tikverr.ErrKeyTooLarge

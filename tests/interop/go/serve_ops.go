@@ -61,7 +61,7 @@ func begin(s *server, _ context.Context, call *remoteCall) (any, error) {
 		options = append(options, tikv.WithStartTS(timestampOf(call.Ts)))
 	}
 	if call.Pipelined {
-		options = append(options, tikv.WithDefaultPipelinedTxn())
+		options = append(options, tikv.WithPipelinedMemDB())
 	}
 	inner, err := s.client.Begin(options...)
 	if err != nil {
@@ -172,7 +172,7 @@ func lock(s *server, ctx context.Context, txn *openTxn, call *remoteCall) (any, 
 	if err != nil {
 		return nil, err
 	}
-	values, conflicts := map[string][]byte{}, map[string]string{}
+	values, conflicts := map[string]kv.ValueEntry{}, map[string]string{}
 	for _, key := range call.keys() {
 		locked := lockCtx.Values[string(key)]
 		if locked.LockedWithConflictTS > 0 {
@@ -181,7 +181,7 @@ func lock(s *server, ctx context.Context, txn *openTxn, call *remoteCall) (any, 
 		own, err := txn.GetMemBuffer().GetLocal(ctx, key)
 		switch {
 		case err == nil && len(own) > 0:
-			values[string(key)] = own
+			values[string(key)] = kv.ValueEntry{Value: own}
 		case err == nil: // deleted by the transaction itself
 		case locked.AlreadyLocked:
 			value, err := s.client.GetSnapshot(lockCtx.ForUpdateTS).Get(ctx, key)
@@ -191,7 +191,7 @@ func lock(s *server, ctx context.Context, txn *openTxn, call *remoteCall) (any, 
 				return nil, err
 			}
 		case locked.Exists:
-			values[string(key)] = locked.Value
+			values[string(key)] = kv.ValueEntry{Value: locked.Value}
 		}
 	}
 	return map[string]any{"values": mapOf(values), "conflicts": conflicts}, nil
@@ -242,7 +242,7 @@ func commit(_ *server, ctx context.Context, txn *openTxn, _ *remoteCall) (any, e
 	if err := txn.Commit(ctx); err != nil {
 		return nil, err
 	}
-	return map[string]any{"commitTs": decimal(txn.CommitTS()), "path": txn.path}, nil
+	return map[string]any{"commitTs": decimal(transaction.TxnProbe{KVTxn: txn.KVTxn}.GetCommitTS()), "path": txn.path}, nil
 }
 
 func rollback(_ *server, _ context.Context, txn *openTxn, _ *remoteCall) (any, error) {
@@ -271,17 +271,21 @@ func snapScan(s *server, _ context.Context, call *remoteCall) (any, error) {
 }
 
 // safePoint refreshes the cached safe point, which client-go polls only every ten seconds.
-func safePoint(s *server, ctx context.Context, _ *remoteCall) (any, error) {
-	state, err := tikv.StoreProbe{KVStore: s.client.KVStore}.GetGCStatesClient().GetGCState(ctx)
+func safePoint(s *server, _ context.Context, _ *remoteCall) (any, error) {
+	ts, err := tikv.StoreProbe{KVStore: s.client.KVStore}.LoadSafePoint()
 	if err != nil {
 		return nil, err
 	}
-	s.client.UpdateTxnSafePointCache(state.TxnSafePoint, time.Now())
-	return decimal(state.TxnSafePoint), nil
+	s.client.UpdateSPCache(ts, time.Now())
+	return decimal(ts), nil
 }
 
 // collectGarbage resolves all locks up to a timestamp and advances the safe points to it.
 func collectGarbage(s *server, ctx context.Context, call *remoteCall) (any, error) {
+	// As TiDB's GC worker does, first publish the safe point that readers check.
+	if err := (tikv.StoreProbe{KVStore: s.client.KVStore}).SaveSafePoint(timestampOf(call.Ts)); err != nil {
+		return nil, err
+	}
 	reached, err := s.client.GC(ctx, timestampOf(call.Ts))
 	return decimal(reached), err
 }
@@ -322,17 +326,17 @@ func (call *remoteCall) keys() [][]byte {
 	return all
 }
 
-func valueOf(value []byte, err error) (any, error) {
+func valueOf(entry kv.ValueEntry, err error) (any, error) {
 	if tikverr.IsErrNotFound(err) {
 		return nil, nil
 	}
-	return hex.EncodeToString(value), err
+	return hex.EncodeToString(entry.Value), err
 }
 
-func mapOf(found map[string][]byte) map[string]string {
+func mapOf(found map[string]kv.ValueEntry) map[string]string {
 	all := map[string]string{}
-	for key, value := range found {
-		all[hex.EncodeToString([]byte(key))] = hex.EncodeToString(value)
+	for key, entry := range found {
+		all[hex.EncodeToString([]byte(key))] = hex.EncodeToString(entry.Value)
 	}
 	return all
 }
