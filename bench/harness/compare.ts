@@ -87,7 +87,7 @@ export async function compare(
     .filter(({ name }) => name !== "bare" || BARE_OPERATIONS.includes(operation))
     .filter(({ name }) => name !== "contract" || ["scan", "snapshotBatchGet"].includes(operation))
     .map(({ name, program, args, env }) =>
-      new BenchProcess(name, program, [...args, pd], { ...env, BENCH_VALUE_BYTES: `${valueBytes}` })
+      new BenchProcess(name, program, [...args, pd], { env: { ...env, BENCH_VALUE_BYTES: `${valueBytes}` } })
     );
   const results: Result[] = [];
   try {

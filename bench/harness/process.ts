@@ -47,10 +47,10 @@ export class BenchProcess {
     name: string,
     program: string,
     args: readonly string[],
-    env: Readonly<Record<string, string>> = {},
+    { env = {}, isPinned = true }: { readonly env?: SpawnOptions["env"]; readonly isPinned?: boolean } = {},
   ) {
     this.name = name;
-    this.#child = spawn(program, args, { cpu: CLIENT_CPU, env, stdin: "piped" });
+    this.#child = spawn(program, args, { cpu: isPinned ? CLIENT_CPU : undefined, env, stdin: "piped" });
     this.#input = this.#child.stdin.getWriter();
     this.#lines = this.#child.stdout.pipeThrough(new TextDecoderStream()).pipeThrough(new TextLineStream())
       .getReader();
@@ -88,7 +88,7 @@ export class BenchProcess {
 }
 
 interface SpawnOptions {
-  readonly cpu: string;
+  readonly cpu: string | undefined;
   readonly env: Readonly<Record<string, string>>;
   readonly stdin: "null" | "piped";
 }
@@ -97,7 +97,9 @@ let canPin: boolean | undefined;
 
 function spawn(program: string, args: readonly string[], options: SpawnOptions): Deno.ChildProcess {
   canPin ??= navigator.hardwareConcurrency > 1 && hasTaskset();
-  const [file, ...rest] = canPin ? ["taskset", "-c", options.cpu, program, ...args] : [program, ...args];
+  const [file, ...rest] = canPin && options.cpu !== undefined
+    ? ["taskset", "-c", options.cpu, program, ...args]
+    : [program, ...args];
   return new Deno.Command(file ?? program, {
     args: rest,
     env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1", ...options.env },
