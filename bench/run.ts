@@ -49,8 +49,7 @@ What is measured (default: raw calls next to client-go):
   --warm-up N          seconds before the first round of each operation (default: 1)
   --against FOLDER     another version of the sources, measured in the same rounds as "before"
   --contract           adds floors for scan and snapshotBatchGet: only the work that their API requires
-  --no-rust            leaves the official Rust client out, whose first build takes minutes
-  --peer PROGRAM       one more client: it gets the address of PD, and reads and writes lines as rust/ does
+  --peer PROGRAM       one more client: it gets the address of PD, and reads and writes lines as go/load.go does
   --playground         measures against the playground instead of the stub
   --pd HOST:PORT       measures against a running cluster
   --brief LIST         a small table for each of these figures: ${Object.keys(FIGURES).join(", ")}
@@ -84,6 +83,7 @@ const { values: options } = parseArgs({
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "0.5" },
     contract: { type: "boolean", default: false },
+    // Ignored, so that older command lines still run.
     "no-rust": { type: "boolean", default: false },
     json: { type: "boolean", default: false },
     playground: { type: "boolean", default: false },
@@ -173,7 +173,6 @@ if (options.turns) {
 const contenders = await buildClients({
   go: goPath,
   runtimes,
-  hasRust: !options.quick && !options["no-rust"],
   // The bare stream has the stub's region built in.
   hasBare: isStub && figures === undefined && !options["half-load"],
   hasContract: options.contract,

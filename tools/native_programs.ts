@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Builds the Go and Rust programs of the tests and benchmarks. Works in every runtime.
+// Builds the Go programs of the tests and benchmarks. Works in every runtime.
 
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -58,23 +58,4 @@ async function build(source: string, path: string, args: readonly string[]): Pro
 async function runGo(args: readonly string[], cwd: string): Promise<string> {
   const { stdout } = await promisify(execFile)("go", [...args], { cwd, timeout: GO_BUILD_TIMEOUT_MS });
   return stdout.trim();
-}
-
-/** The first build compiles about 200 crates. */
-const CARGO_TIMEOUT_MS = 60 * 60_000;
-
-/** Builds the crate `name` in a project folder. `absent` if Rust is not installed. */
-export async function rustProgram(folder: string, name: string): Promise<NativeProgram> {
-  const cwd = join(CACHE_DIR, "..", folder);
-  const target = join(CACHE_DIR, "rust", basename(folder));
-  const run = promisify(execFile);
-  try {
-    await run("cargo", ["--version"], { cwd });
-  } catch {
-    return { state: "absent", reason: "Rust is not installed" };
-  }
-  const args = ["build", "--release", "--locked", "--quiet", "--target-dir", target];
-  await run("cargo", args, { cwd, timeout: CARGO_TIMEOUT_MS });
-  const file = process.platform === "win32" ? `${name}.exe` : name;
-  return { state: "built", path: join(target, "release", file) };
 }

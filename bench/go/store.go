@@ -245,7 +245,7 @@ func (s *store) KvFlush(context.Context, *kvrpcpb.FlushRequest) (*kvrpcpb.FlushR
 	return &kvrpcpb.FlushResponse{}, nil
 }
 
-// The official Rust client sends only unary calls.
+// For a --peer that sends only unary calls.
 
 func (s *store) KvGet(context.Context, *kvrpcpb.GetRequest) (*kvrpcpb.GetResponse, error) {
 	return gotTxnValue.GetGet(), nil

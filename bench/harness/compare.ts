@@ -3,7 +3,6 @@
 
 import { join } from "node:path";
 import { CACHE_DIR, runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
-import { rustProgram } from "../../tools/native_programs.ts";
 import { BenchProcess } from "./process.ts";
 import { BARE_OPERATIONS, type Result } from "./load.ts";
 import type { Workload } from "./table.ts";
@@ -22,7 +21,6 @@ export interface BenchClient {
 export interface BenchClientOptions {
   readonly go: string;
   readonly runtimes: readonly RuntimeName[];
-  readonly hasRust: boolean;
   readonly hasBare: boolean;
   readonly hasContract: boolean;
   readonly peers: readonly string[];
@@ -54,8 +52,6 @@ export async function buildClients(options: BenchClientOptions): Promise<BenchCl
     args: goArgs,
     env: { GOMAXPROCS: "1" },
   }];
-  const rust = options.hasRust ? await rustProgram("bench/rust", "tikv-bench") : undefined;
-  if (rust?.state === "built") all.push({ name: "Rust", program: rust.path, args: [] });
   for (const peer of options.peers) all.push({ name: peer, program: peer, args: [] });
   const current = await bundleLoadGenerator(".", join(CACHE_DIR, "bench/current"));
   const before = options.against &&

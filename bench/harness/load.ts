@@ -19,7 +19,7 @@ export interface Result {
   /** User and system time of the whole process, per operation. */
   readonly cpuUsPerOp: number;
   readonly rssMb: number;
-  /** The fraction of CPU time spent in GC; absent for Rust. */
+  /** The fraction of CPU time spent in GC; a `--peer` may omit it. */
   readonly gcShare?: number | undefined;
 }
 

@@ -7,7 +7,7 @@ import { GOALS, labelOf } from "../../bench/harness/table.ts";
 import { execute } from "../../tools/gate/execute.ts";
 
 async function summaryRows(...options: string[]): Promise<string[][]> {
-  const shortRunArgs = ["--no-rust", "--rounds", "1", "--seconds", "0.01", "--warm-up", "0", "--summary"];
+  const shortRunArgs = ["--rounds", "1", "--seconds", "0.01", "--warm-up", "0", "--summary"];
   const { success, text } = await execute(Deno.execPath(), ["task", "bench", ...shortRunArgs, ...options]);
   assert.ok(success, text);
   const rows = text.split("\n").filter((line) => line.startsWith("| "));
