@@ -73,8 +73,8 @@ async function measureFollowers(followers: number, logs: number): Promise<void> 
 }
 
 console.log("| second write | outcomes | prewrites per commit | seconds |\n| - | - | - | - |");
-await measureBurst("put", (txn, id) => txn.put(`${prefix}plain/${id}`, id));
 await measureBurst("append", (txn, id) => log.in(txn).append(id));
+await measureBurst("put", (txn, id) => txn.put(`${prefix}plain/${id}`, id));
 const followers = Number(options.followers);
 if (followers > 0) {
   console.log("\n| followers | logs | requests/s | delay, ms |\n| - | - | - | - |");

@@ -23,11 +23,20 @@ test("log: a follower sees each committed entry once, in causal order, under fau
   if (isDefaultSeeds) assert.ok(totals.entries > 400 && totals.late > 0);
 });
 
+test("log: 1,000 followers see the same entries under faults, on stores of limited capacity", async () => {
+  await forEachSeed(2, async (seed) => {
+    const { anomalies, workload } = await simulateLog(seed, { isNaive: false, followers: 1_000 });
+    assert.deepEqual(anomalies, []);
+    assert.ok(workload.received.length > 1);
+  });
+});
+
 test("log: the checker finds lost and misordered entries in a log keyed by start timestamps", async () => {
   const kinds = new Set<string | undefined>();
   for (let seed = 1; seed <= 30 && kinds.size < 2; seed++) {
-    for (const anomaly of (await simulateLog(seed, { isNaive: true })).anomalies) {
-      kinds.add(anomaly.split(" ")[0]);
+    for (const anomaly of (await simulateLog(seed, { isNaive: true, followers: 1_000 })).anomalies) {
+      // Followers miss different entries of such a log.
+      if (!anomaly.startsWith("diverged")) kinds.add(anomaly.split(" ")[0]);
     }
   }
   assert.deepEqual([...kinds].sort(), ["lost", "misordered"]);
@@ -57,11 +66,17 @@ interface CheckResult<W> {
   readonly workload: W;
 }
 
-async function simulateLog(seed: number, options: { isNaive: boolean }): Promise<CheckResult<LogWorkload>> {
+async function simulateLog(
+  seed: number,
+  options: { isNaive: boolean; followers?: number },
+): Promise<CheckResult<LogWorkload>> {
   let workload!: LogWorkload;
   let anomalies: string[] = [];
   await simulate(seed, { skewMs: ({ random }) => random.pick([0, -3_600_000, 60_000]) }, async (sim) => {
     workload = new LogWorkload(sim.random, options);
+    for (const { id } of options.followers === undefined ? [] : sim.cluster.stores()) {
+      sim.cluster.setStoreCapacity(id, { serviceMs: 4, concurrency: 2 });
+    }
     const { client } = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
     const stop = new AbortController();
     const followerDone = workload.follow(client, stop.signal);

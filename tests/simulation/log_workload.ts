@@ -27,6 +27,8 @@ export class LogWorkload {
   readonly acknowledged: string[] = [];
   /** The number of attempts that exceeded `windowMs`. */
   late = 0;
+  /** The positions that each further follower has received. */
+  readonly #others: string[][];
   readonly #random: SeededRandom;
   readonly #prefix: string;
   readonly #isNaive: boolean;
@@ -34,7 +36,8 @@ export class LogWorkload {
   #transactions = 0;
 
   /** With `isNaive`, the negative control, keys come from the start timestamp and no commit is rejected. */
-  constructor(random: SeededRandom, { prefix = "", isNaive = false }) {
+  constructor(random: SeededRandom, { prefix = "", isNaive = false, followers = 1 }) {
+    this.#others = Array.from({ length: followers - 1 }, () => []);
     this.#random = random;
     this.#prefix = prefix;
     this.#isNaive = isNaive;
@@ -77,25 +80,38 @@ export class LogWorkload {
     this.acknowledged.push(...ids);
   }
 
-  /**
-   * Follows until the signal aborts. Occasionally trims the consumed entries and resumes from its position.
-   */
+  /** Runs all followers until the signal aborts. */
   async follow(client: Client, signal: AbortSignal): Promise<void> {
-    try {
+    const others = this.#others.map(async (positions) => {
       for (;;) {
-        const after = this.received.at(-1)?.position;
-        for await (const entry of this.#log.follow(client, { after, signal, pollMs: 100 })) {
-          this.received.push(entry);
-          if (this.#random.int(20) === 0) break;
+        for await (const { position } of this.#log.follow(client, { after: positions.at(-1), signal })) {
+          positions.push(position);
+          if (this.#random.int(200) === 0) break;
         }
-        await this.#log.trim(client, { through: this.received.at(-1)?.position ?? "", signal }).catch(
-          (error) => {
-            if (!TikvError.is(error)) throw error;
-          },
-        );
       }
-    } catch (error) {
+    });
+    await Promise.all([this.#followAndTrim(client, signal), ...others]).catch((error) => {
       if (!signal.aborted) throw error;
+    });
+  }
+
+  /** Occasionally trims the entries that every follower has received, and resumes from its position. */
+  async #followAndTrim(client: Client, signal: AbortSignal): Promise<void> {
+    for (;;) {
+      const after = this.received.at(-1)?.position;
+      for await (const entry of this.#log.follow(client, { after, signal, pollMs: 100 })) {
+        this.received.push(entry);
+        if (this.#random.int(20) === 0) break;
+      }
+      const [through] = [this.received.at(-1)?.position, ...this.#others.map((list) => list.at(-1))].map((
+        position,
+      ) => position ?? "").sort();
+      if (!through) continue;
+      await this.#log.trim(client, { through, signal }).catch(
+        (error) => {
+          if (!TikvError.is(error)) throw error;
+        },
+      );
     }
   }
 
@@ -108,6 +124,8 @@ export class LogWorkload {
     await sleep(WINDOW_MS + 100);
     await client.transaction((txn) => this.#log.in(txn).append({ id: "end" }));
     while (this.received.at(-1)?.value.id !== "end") await sleep(100);
+    const end = this.received.at(-1)?.position;
+    while (this.#others.some((positions) => positions.at(-1) !== end)) await sleep(100);
     const snapshot = await client.snapshot();
     const committed = new Set(["end"]);
     for (const letter of ["j", "b", "p"]) {
@@ -116,6 +134,10 @@ export class LogWorkload {
       }
     }
     const anomalies: string[] = [];
+    const expected = this.received.map(({ position }) => position).join();
+    for (const [index, positions] of this.#others.entries()) {
+      if (positions.join() !== expected) anomalies.push(`diverged ${index}`);
+    }
     const visited = new Set<string>();
     let last = { position: "", count: 0, id: "" };
     for (const { position, value: { id, follows, count } } of this.received) {
