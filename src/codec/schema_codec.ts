@@ -56,7 +56,19 @@ type Overlaps<A, B> = true extends
   : [A] extends [never] ? true
   : false;
 
-/** A codec that accepts a schema's input `I`, and stores and returns its output `O`. */
+/**
+ * A codec that accepts a schema's input `I`, and stores and returns its output `O`.
+ *
+ * Writes check that they do not replace a newer version, which has a cost:
+ *
+ * - A commit reads, in batches, the written keys that the transaction has not read.
+ * - A raw write reads its keys first. A batch that finds a newer version there writes nothing.
+ * - Concurrent atomic puts of one key in one client share a compare-and-swap, and the last one wins. Puts of
+ *   different clients take turns, with backoff, so they can time out if hundreds of clients keep writing one
+ *   key.
+ * - After a lost response, an atomic `put()` resends the same swap. It is `undetermined` if another write has
+ *   changed the key by then, and is applied twice if that write restored the previous value or absence.
+ */
 export interface SchemaCodec<I, O> extends Codec<O> {
   /** The schema of the current version. */
   readonly schema: StandardSchema<I, O>;

@@ -125,6 +125,21 @@ export type CollectionReader<K extends KeyCodec<unknown>, V extends Codec<unknow
 /**
  * The records of a collection in a transaction. Writes must be awaited, because they read the old value to
  * update the indexes.
+ *
+ * A write derives the record's previous entries from the value as stored, after each upgrade and as decoded,
+ * and reads the index to confirm them. If none is there, it searches the index:
+ *
+ * - Completely, if the stored value does not decode, other than by failing its schema or an upgrade.
+ * - Up to 10,000 entries, if a custom codec re-encodes the value differently and it has an index value. Beyond
+ *   that it throws `misuse`.
+ * - Up to 1,000 entries otherwise, as for a record that a new index lacks. Beyond that it writes anyway.
+ *
+ * Confirming costs `update()`, and a write that changes an entry, one more request. Built-in codecs without a
+ * schema confirm only unique entries, and the others once one of those is missing. So after a return to such a
+ * codec, a write that keeps a non-unique value may not repair its entry; `migrate()` does.
+ *
+ * In pessimistic mode, after an unlocked read of the collection, `put()` and `delete()` fail with
+ * `write-conflict` if the record has changed since the snapshot.
  */
 export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends EntryReader<K, V> {
