@@ -2,6 +2,7 @@
 // The log, live queries and watch() under random faults. Each checker has a negative control.
 
 import assert from "node:assert/strict";
+import { env } from "node:process";
 import { test } from "node:test";
 import type { Client } from "../../mod.ts";
 import { injectFeedFaults } from "./follower.ts";
@@ -53,6 +54,22 @@ test("live queries and watch(): each result matches a snapshot, and results conv
   if (isDefaultSeeds) assert.ok(results > 100);
 });
 
+test("live queries and watch(): 1,000 subscribers are correct and converge on stores of limited capacity", async () => {
+  await forEachSeed(1, async (seed) => {
+    const { anomalies, workload } = await simulateLive(seed, { losesDeletes: false, isLoaded: true });
+    assert.deepEqual(anomalies, []);
+    assert.ok(workload.resultCount > 2_000, `${workload.resultCount} results`);
+  });
+});
+
+test("live queries: the checker finds a stale result among 1,000 subscribers if the feed hides deletes", async () => {
+  let anomalies: string[] = [];
+  for (let seed = 1; seed <= 10 && anomalies.length === 0; seed++) {
+    ({ anomalies } = await simulateLive(seed, { losesDeletes: true, isLoaded: true }));
+  }
+  assert.match(anomalies[0] ?? "none", /^stale /);
+});
+
 test("live queries: the checker finds a stale result if the feed hides deletes", async () => {
   let anomalies: string[] = [];
   for (let seed = 1; seed <= 10 && anomalies.length === 0; seed++) {
@@ -99,20 +116,28 @@ async function simulateLog(
 
 async function simulateLive(
   seed: number,
-  options: { losesDeletes: boolean },
+  options: { losesDeletes: boolean; isLoaded?: boolean },
 ): Promise<CheckResult<LiveWorkload>> {
   let workload!: LiveWorkload;
   const anomalies: string[] = [];
-  await simulate(seed, { timeoutMs: 1_800_000 }, async (sim: Simulation) => {
-    workload = new LiveWorkload(sim.random);
+  // Under load, the control runs without faults: they cause polls, which hide its bug.
+  const hasFaults = !(options.isLoaded && options.losesDeletes);
+  const rounds = options.isLoaded && hasFaults ? Number(env.TIKV_ROUNDS ?? 2) : 6;
+  await simulate(seed, { timeoutMs: 1_800_000, hasFaults }, async (sim: Simulation) => {
+    workload = new LiveWorkload(sim.random, "", options.isLoaded ? 1_000 : undefined);
+    if (options.isLoaded) {
+      for (const { id } of sim.cluster.stores()) {
+        sim.cluster.setStoreCapacity(id, { serviceMs: 2, concurrency: 2 });
+      }
+    }
     const { client } = await SimClient.open(sim.cluster, {});
     const checker = client.with({ timeoutMs: 300_000 });
     const [stop, state] = [new AbortController(), { isStopped: false }];
     const subscriptionDone = workload.subscribe(client, stop.signal, options);
-    const faultLoop = injectFeedFaults(sim, state);
-    for (let round = 0; round < 6 && anomalies.length === 0; round++) {
+    const faultLoop = hasFaults && injectFeedFaults(sim, state);
+    for (let round = 0; round < rounds && anomalies.length === 0; round++) {
       await runWorkers(sim, { workers: 3, steps: 2, stats: new OutcomeStats(), step: stepOf(workload) });
-      const timeoutMs = options.losesDeletes ? 5_000 : 120_000;
+      const timeoutMs = options.losesDeletes && !options.isLoaded ? 5_000 : 120_000;
       const staleCheck = workload.findStale(checker, (ms) => sim.sleep(ms), timeoutMs);
       anomalies.push(...await Promise.race([staleCheck, subscriptionDone as never]));
     }
