@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // What many live queries and watches cost one process:
 //
-//   deno run -A --v8-flags=--expose-gc bench/workloads/subscribers_bench.ts [--pd HOST:PORT] [--count 10000] [--rounds 3]
+//   deno run -A --v8-flags=--expose-gc bench/workloads/subscribers_bench.ts [--pd HOST:PORT] [--count 10000]
+//     [--rounds 5] [--only live|watch]
 //
 // "unrelated" is the CPU time and peak memory for a 1 MB commit that no subscriber reads, beyond the idle cost.
 // "fan-out" changes a key that k subscribers read, while the same client reads another key.
@@ -22,7 +23,8 @@ const { values: options } = parseArgs({
   options: {
     pd: { type: "string" },
     count: { type: "string", default: "10000" },
-    rounds: { type: "string", default: "3" },
+    rounds: { type: "string", default: "5" },
+    only: { type: "string" },
     kind: { type: "string" },
   },
 });
@@ -47,7 +49,7 @@ async function runParent(): Promise<void> {
     : await Playground.start({ dataMode: "txn", stores: 1, ports: {} });
   const pd = options.pd ?? playground?.pdAddresses[0] ?? "";
   const writer = await connect(pd, { dataMode: "txn", timeoutMs: 60_000 });
-  for (const kind of ["live", "watch"]) {
+  for (const kind of options.only ? [options.only] : ["live", "watch"]) {
     const costs: { cpuMs: number; peakMib: number }[] = [];
     for (const size of [10, count]) {
       const args = ["--pd", pd, "--kind", kind, "--count", `${size}`, "--rounds", `${rounds}`];
@@ -107,12 +109,12 @@ function subscribe(client: Client, prefix: string, index: number): AsyncIterable
 }
 
 async function runChild(): Promise<void> {
-  const counts = { results: 0, reads: 0, warnings: 0 };
+  const counts = { results: 0, reads: 0 };
   const client = await connect(options.pd ?? "", {
     dataMode: "txn",
     observe: (event) => {
       if (event.type === "rpc" && event.method === "KvBatchGet") counts.reads++;
-      if (event.type === "warning") counts.warnings++;
+      if (event.type === "warning") console.log(`warning: ${event.message}`);
     },
   });
   const prefix = `bench/${(await client.snapshot()).ts}/`;
@@ -128,7 +130,7 @@ async function runChild(): Promise<void> {
     const busy = await measure(() => ask({ prefix: `${prefix}import/${round}/`, count: 1_000 }));
     const idleShare = idle.cpuMs / idle.ms;
     const cost = { cpuMs: busy.cpuMs - idleShare * busy.ms, peakMib: busy.peakMib - idle.peakMib };
-    if (round > 0) costs.push({ ...cost, idleMs: 1_000 * idleShare });
+    if (round > 0 || rounds === 0) costs.push({ ...cost, idleMs: 1_000 * idleShare });
   }
   const [cpuMs, peakMib, idleMs] = (["cpuMs", "peakMib", "idleMs"] as const).map((name) =>
     median(costs.map((cost) => cost[name]))
@@ -153,7 +155,7 @@ async function runChild(): Promise<void> {
       `${name}, fan-out to ${k}: ${counts.reads - before.reads} reads in ${
         (performance.now() - startedAt).toFixed(0)
       } ms; ` +
-        `slowest of ${gets} other reads ${slowestMs.toFixed(0)} ms; ${counts.warnings} warnings so far`,
+        `slowest of ${gets} other reads ${slowestMs.toFixed(0)} ms`,
     );
   }
   await ask({ cpuMs, peakMib });

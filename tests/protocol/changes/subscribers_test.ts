@@ -7,6 +7,7 @@ import { type Client, codec, type Reader } from "../../../mod.ts";
 import { toRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import type { FeedOpener } from "../../../src/changes/reader.ts";
+import { createWatch } from "../../../src/changes/watch.ts";
 import { getInternals, INTERNALS } from "../../../src/client/internals.ts";
 import { live } from "../../../src/live/mod.ts";
 import { defineLog } from "../../../src/log/mod.ts";
@@ -41,42 +42,66 @@ function followAll<T>(sources: readonly AsyncIterable<T>[]): (T | undefined)[] {
   return latest;
 }
 
-/** A client for `live()` that counts the rows which its queries are handed. */
-function countingRows(client: Client, counter: { rows: number }): Client {
-  const internals = getInternals(client);
-  const feeds = async (): Promise<FeedOpener> => {
-    const opener = await internals.feeds?.() as FeedOpener;
+/** Opens the client's feeds, and counts the rows that their subscribers are handed. */
+function countingRows(client: Client, counter: { rows: number }): () => Promise<FeedOpener> {
+  return async () => {
+    const opener = await getInternals(client).feeds?.() as FeedOpener;
     return {
       ...opener,
-      subscribe: (ranges, { listener, ...options }, signal) => {
-        const onCommit: typeof listener.onCommit = (row) => (counter.rows++, listener.onCommit(row));
-        return opener.subscribe(ranges, { ...options, listener: { ...listener, onCommit } }, signal);
+      subscribe: (ranges, options, signal) => {
+        const onCommit = options.listener.onCommit.bind(options.listener);
+        options.listener.onCommit = (row) => (counter.rows++, onCommit(row));
+        return opener.subscribe(ranges, options, signal);
       },
     };
   };
-  return { transaction: client.transaction.bind(client), [INTERNALS]: { ...internals, feeds } } as never;
 }
 
-test("of 10,000 live queries, none sees a 1 MB commit that it did not read, and a change costs only its readers", () =>
-  inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
-    const counter = { rows: 0 };
-    const source = countingRows(client, counter);
+/** Each returns the subscriber with an index, which reads the key of its group of ten. */
+const GROUP_READERS = {
+  "live queries": (client: Client, feeds: () => Promise<FeedOpener>) => {
+    const internals = { ...getInternals(client), feeds };
+    const source = { transaction: client.transaction.bind(client), [INTERNALS]: internals } as never;
     // A third of the ranges are distinct, and all contain the commit.
-    const results = followAll(times(10_000, (i) => {
-      const range = i % 3 === 0 ? { start: "k/", end: `k/z${i}` } : RANGE;
-      return live(source, range, (reader) => reader.has(`k/group/${i % 1_000}`));
+    return (i: number): AsyncIterable<{ value: boolean }> =>
+      live(
+        source,
+        i % 3 === 0 ? { start: "k/", end: `k/z${i}` } : RANGE,
+        (reader) => reader.has(`k/group/${i % 1_000}`),
+      );
+  },
+  "watches": (client: Client, load: () => Promise<FeedOpener>) => {
+    const { clock } = getInternals(client).environment;
+    const context = {
+      load,
+      clock,
+      guard: { assertInScope: () => {} },
+      snapshot: client.snapshot.bind(client),
+    };
+    return async function* (i: number): AsyncIterable<{ value: boolean }> {
+      const keys = [`k/group/${i % 1_000}`, ...i % 3 === 0 ? [`k/own/${i}`] : []];
+      for await (const { entries } of createWatch(context, keys)) yield { value: entries.size > 0 };
+    };
+  },
+};
+
+for (const [name, createReader] of Object.entries(GROUP_READERS)) {
+  test(`of 10,000 ${name}, none sees a 1 MB commit that it did not read, and a change costs only its readers`, () =>
+    inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
+      const counter = { rows: 0 };
+      const results = followAll(times(10_000, createReader(client, countingRows(client, counter))));
+      await sleep(2_000);
+      assert.equal(results.filter((result) => result?.value === false).length, 10_000);
+      const reads = countReads(cluster);
+      await put(client, times(1_000, (i) => `k/import/${i}`), new Uint8Array(1_000));
+      await sleep(2_000);
+      assert.deepEqual([counter.rows, countReads(cluster) - reads], [0, 0]);
+      await put(client, ["k/group/7"], "1");
+      await sleep(1_000);
+      assert.deepEqual([counter.rows, countReads(cluster) - reads], [10, 10]);
+      assert.equal(results.filter((result) => result?.value).length, 10);
     }));
-    await sleep(2_000);
-    assert.equal(results.filter((result) => result?.value === false).length, 10_000);
-    const reads = countReads(cluster);
-    await put(client, times(1_000, (i) => `k/import/${i}`), new Uint8Array(1_000));
-    await sleep(2_000);
-    assert.deepEqual([counter.rows, countReads(cluster) - reads], [0, 0]);
-    await put(client, ["k/group/7"], "1");
-    await sleep(1_000);
-    assert.deepEqual([counter.rows, countReads(cluster) - reads], [10, 10]);
-    assert.equal(results.filter((result) => result?.value).length, 10);
-  }));
+}
 
 const SUBSCRIBERS = {
   "live queries": (client: Client): AsyncIterable<{ value: boolean }> =>
