@@ -6,7 +6,6 @@
 // the resolved timestamp instead, and reads only the hinted keys at that timestamp. A watch reads only while its
 // consumer waits, and keeps no values but those of its state.
 
-import type { Permit } from "../async/sync/semaphore.ts";
 import { Sleeper } from "../async/time/sleeper.ts";
 import type { Clock } from "../async/time/clock.ts";
 import { compareBytes, equalBytes } from "../bytes/compare.ts";
@@ -219,30 +218,27 @@ class Watch<V> implements ItemSource<WatchedState<V>>, SubscriptionListener {
   }
 
   async #read(read: WatchRead, subscription: Subscription): Promise<void> {
-    if (read === "hinted") return await this.#readHinted(subscription);
-    if (read !== "poll") return await this.#readAll(subscription, read);
-    // Polls can queue for long, so they fetch their timestamp afterwards.
-    const permit = await subscription.acquireReadPermit(read, this.#abortController.signal);
-    if (permit !== undefined) await this.#readAll(subscription, undefined).finally(permit.release);
+    const reason = read === "hinted" ? "commit" : read;
+    const permit = await subscription.acquireReadPermit(reason, this.#abortController.signal);
+    if (permit === undefined) return;
+    const hasAllHints = this.#isListening && !this.#hasGap;
+    const reading = read === "hinted" && hasAllHints
+      ? this.#readHinted(subscription)
+      : this.#readAll(subscription);
+    await reading.finally(permit.release);
   }
 
   async #readHinted(subscription: Subscription): Promise<void> {
-    const { signal } = this.#abortController;
     const ts = subscription.resolvedTs as Timestamp;
     const keys = this.#keysHintedUpTo(ts);
-    const snapshot = await this.#options.context.snapshot({ ts, signal });
-    const permit = await subscription.acquireReadPermit("commit", signal);
-    const values = await snapshot.batchGet(keys).finally(permit?.release);
+    const snapshot = await this.#options.context.snapshot({ ts, signal: this.#abortController.signal });
+    const values = await snapshot.batchGet(keys);
     for (const key of keys) this.#apply(key, values.get(key));
     this.#advance(ts);
   }
 
-  /**
-   * Replaces the state with a new snapshot. The state is unchanged if the read fails.
-   *
-   * @param reason undefined if the caller holds a permit
-   */
-  async #readAll(subscription: Subscription, reason: SnapshotReason | undefined): Promise<void> {
+  /** Replaces the state with a new snapshot. The state is unchanged if the read fails. */
+  async #readAll(subscription: Subscription): Promise<void> {
     const { watchTarget: { keys, ranges }, context } = this.#options;
     const { signal } = this.#abortController;
     const wasListening = this.#isListening;
@@ -254,7 +250,6 @@ class Watch<V> implements ItemSource<WatchedState<V>>, SubscriptionListener {
     [this.#isListening, this.#needsRead, this.#hasGap] = [true, false, false];
     const values = new KeyMap<Uint8Array>();
     let snapshot: Snapshot;
-    let permit: Permit | undefined;
     try {
       // The first read can save a request.
       const { startTs } = subscription;
@@ -262,7 +257,6 @@ class Watch<V> implements ItemSource<WatchedState<V>>, SubscriptionListener {
         ? startTs
         : undefined;
       snapshot = await context.snapshot({ ts: ts as Timestamp | undefined, signal });
-      permit = reason && await subscription.acquireReadPermit(reason, signal);
       if (keys !== undefined) {
         for (const [key, value] of await snapshot.batchGet(keys)) values.set(key, value);
       } else {
@@ -273,8 +267,6 @@ class Watch<V> implements ItemSource<WatchedState<V>>, SubscriptionListener {
     } catch (error) {
       this.#hasGap ||= hadGap;
       throw error;
-    } finally {
-      permit?.release();
     }
     for (const key of [...this.#encodedValues.keys()]) if (!values.has(key)) this.#apply(key, undefined);
     for (const [key, value] of values) this.#apply(key, value);
