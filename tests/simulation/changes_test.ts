@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Applying a feed's changes in order must reproduce the snapshot at each resolved timestamp, despite store
-// faults, feed faults and reader restarts.
+// faults, feed faults and reader restarts. TIKV_SUBSCRIBERS sets the number of readers, and limits the capacity of the stores.
 
 import assert from "node:assert/strict";
+import { env } from "node:process";
 import { test } from "node:test";
 import { TikvError } from "../../src/errors.ts";
 import { Follower, injectFeedFaults } from "./follower.ts";
@@ -20,9 +21,15 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
       // This client never crashes, because no other client would resume its feed.
       const reader = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       const follower = new Follower(sim, reader, KEYS);
-      // Shares the first follower's subscriptions, but joins and leaves at different times.
-      const subrangeFollower = new Follower(sim, reader, KEYS, { start: "f", end: "n" });
-      const followersDone = Promise.all([follower.run(), subrangeFollower.run()]);
+      // They share the first follower's subscriptions and rows, but join and leave at different times.
+      const followers = [follower];
+      while (followers.length < Number(env.TIKV_SUBSCRIBERS ?? 2)) {
+        followers.push(new Follower(sim, reader, KEYS, { start: "f", end: "n" }));
+      }
+      for (const { id } of env.TIKV_SUBSCRIBERS === undefined ? [] : sim.cluster.stores()) {
+        sim.cluster.setStoreCapacity(id, { serviceMs: 2, concurrency: 2 });
+      }
+      const followersDone = Promise.all(followers.map((follower) => follower.run()));
       const state = { isStopped: false };
       const faultLoop = injectFeedFaults(sim, state);
       const gcLoop = sim.random.int(2) === 0 ? runGcLoop(sim, reader, state) : undefined;
@@ -52,7 +59,7 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
       return async () => {
         sim.cluster.setFeedFaults({});
         const { ts } = await reader.client.snapshot();
-        await Promise.all([follower.waitForTs(ts), subrangeFollower.waitForTs(ts)]);
+        await Promise.all(followers.map((follower) => follower.waitForTs(ts)));
         await followersDone;
         totals.transactions += follower.transactions;
         totals.resolvedEvents += follower.resolvedEvents;
