@@ -112,8 +112,8 @@ async function report(name: string, serial: (pick: Pick) => Call, all: readonly 
   for (const [row, rounds] of results) {
     const result = merged(rounds);
     const { commits, failures, attempts, requests } = result;
-    const ordered = selected.find(({ variant, callers }) =>
-      variant === "hand-ordered" && callers === row.callers
+    const ordered = selected.find(({ variant, callers, clients }) =>
+      variant === "hand-ordered" && callers === row.callers && clients === row.clients
     );
     const cells = [
       ...[name, row.variant, row.callers, row.clients],

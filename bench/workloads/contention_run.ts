@@ -133,7 +133,8 @@ export async function runOn(target: Target, next: (pick: Pick) => Call, size: Lo
   }
 }
 
-const STORE_METHODS = [
+/** The store requests of transactions. */
+export const STORE_METHODS = [
   ...[
     "KvGet",
     "KvBatchGet",

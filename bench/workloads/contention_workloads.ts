@@ -43,6 +43,7 @@ export const PLANS = {
     const to = (from + 1 + pick(7)) % 8;
     return { reads: [], updates: [{ key: rowOf(from * 4), by: -1 }, { key: rowOf(to * 4), by: 1 }] };
   },
+  zipfian: (pick) => ({ reads: [], updates: [{ key: `counter/${zipfian(pick)}`, by: 1 }] }),
   // New-order and payment of TPC-C in equal parts: 2 warehouses, 10 districts each, 1,000 items.
   tpcc: (pick) => {
     const warehouse = `warehouse/${pick(2)}`;
@@ -162,3 +163,12 @@ function serializable(body: Call["body"], adds = 1): Call {
 function rowOf(row: number): string {
   return `${row < 16 ? "lz" : "m"}/${String(row).padStart(2, "0")}`;
 }
+
+/** Picks one of 1,000 ranks with YCSB's skew of 0.99. The first gets 13% of the calls. */
+function zipfian(pick: Pick): number {
+  const target = pick(2 ** 30) / 2 ** 30 * (ZIPFIAN_SUMS.at(-1) ?? 0);
+  return ZIPFIAN_SUMS.findIndex((sum) => sum > target);
+}
+
+const ZIPFIAN_SUMS: number[] = [];
+for (let rank = 1; rank <= 1_000; rank++) ZIPFIAN_SUMS.push((ZIPFIAN_SUMS.at(-1) ?? 0) + rank ** -0.99);

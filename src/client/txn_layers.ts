@@ -8,8 +8,8 @@ import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Settings } from "../config/settings.ts";
-import { KeyQueue } from "../txn/contention/key_queue.ts";
-import { RemoteContention } from "../txn/contention/remote_contention.ts";
+import { ClientContention } from "../txn/contention/client_contention.ts";
+import { ContendedKeys } from "../txn/contention/contended_keys.ts";
 import { Latches } from "../txn/commit/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
@@ -72,8 +72,8 @@ export function createTxnLayers(
       oracle: clock,
       background,
       stores: targets,
-      keyQueue: new KeyQueue(environment.clock),
-      contendedLocks: new RemoteContention(environment.clock),
+      contention: new ClientContention(environment.clock),
+      contendedLocks: new ContendedKeys(environment.clock),
       latches: settings.localLatches === 0 ? undefined : new Latches(settings.localLatches),
       limits: {
         batchBytes: settings.commitBatchBytes,

@@ -499,8 +499,9 @@ export interface ClientOptions {
   /**
    * Number of local latch slots. With latches, this client's optimistic transactions on the same keys commit
    * in FIFO order, and one that started before the latest commit of its keys fails with `write-conflict`
-   * before anything is sent. Useful for contention within one process; stores still detect all other
-   * conflicts. A slot tracks up to 16 keys for about two minutes.
+   * before anything is sent. A slot tracks up to 16 keys for about two minutes.
+   *
+   * Not recommended: `transaction()` queues its retries without latches.
    *
    * @default {0} disabled, like client-go's `txn-local-latches`
    */

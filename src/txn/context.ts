@@ -25,6 +25,8 @@ export interface TxnContext {
   readonly minCommitTs: MinCommitTs;
   /** If set, pessimistic locks have no `min_commit_ts`; see `CommitterOptions.validate`. */
   readonly isSerializable?: boolean | undefined;
+  /** The TTL of pessimistic locks. @default {MANAGED_LOCK_TTL_MS} */
+  readonly lockTtlMs?: number | undefined;
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
   /** Throws if GC may have removed versions that conflict detection needs. */
   readonly checkSafePoint?: ((operation: Operation) => void | Promise<void>) | undefined;

@@ -26,6 +26,10 @@ export interface Attempt<H> {
   finish(operation: Operation): Promise<void>;
   /** Rolls back and releases locks. Later calls on the handle report `reason`. */
   abandon(reason: unknown, operation: Operation): Promise<void>;
+  /** Rejects with a write conflict if an attempt that rolled back may have read inconsistent values. */
+  confirmReads?(operation: Operation): Promise<void>;
+  /** Calls the callback in the attempt's async context. */
+  readonly enclose?: (<T>(callback: () => T) => T) | undefined;
 }
 
 export interface AttemptPlan {
@@ -112,12 +116,26 @@ async function runAttempt<H, T>(
       return { value };
     } catch (error) {
       await attempt.abandon(error, attemptOperation);
-      return { error, isRolledBack: attempt.isRolledBack() };
+      const isRolledBack = attempt.isRolledBack();
+      if (isRolledBack && mayDependOnReads(error, operation)) {
+        try {
+          await attempt.confirmReads?.(attemptOperation);
+        } catch (conflict) {
+          return { error: conflict, isRolledBack };
+        }
+      }
+      return { error, isRolledBack };
     }
   } finally {
     options.onEnd?.();
     operation.join(attemptOperation);
   }
+}
+
+function mayDependOnReads(error: unknown, { deadline }: Operation): boolean {
+  if (deadline.isAbortReason(error)) return false;
+  if (!TikvError.is(error)) return true;
+  return error.retry !== "transaction" && error.kind !== "closed" && !deadline.isExpired();
 }
 
 /** Runs the callback until it settles, the deadline expires, the caller aborts or the client closes. */
@@ -130,7 +148,8 @@ async function runCallback<H, T>(
   let isRunning = true;
   const running = (async () => {
     try {
-      return await body(attempt.handle);
+      const { enclose, handle } = attempt;
+      return await (enclose === undefined ? body(handle) : enclose(() => body(handle)));
     } catch (error) {
       markThrownByCaller(error);
       throw error;

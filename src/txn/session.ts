@@ -5,8 +5,8 @@ import type { Operation } from "../async/operation/operation.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";
-import type { KeyQueue } from "./contention/key_queue.ts";
-import type { RemoteContention } from "./contention/remote_contention.ts";
+import type { ClientContention } from "./contention/client_contention.ts";
+import type { ContendedKeys } from "./contention/contended_keys.ts";
 import type { Latches } from "./commit/latches.ts";
 import type { CommitLimits } from "./commit/limits.ts";
 
@@ -32,9 +32,9 @@ export interface TxnSession extends Session {
   /** All stores, for BroadcastTxnStatus. */
   readonly stores?: StoreTargets | undefined;
   /** Schedules the transactions of this client that have conflicted. */
-  readonly keyQueue?: KeyQueue | undefined;
+  readonly contention?: ClientContention | undefined;
   /** The keys on which this client's multi-key lock calls have recently had to wait. */
-  readonly contendedLocks?: RemoteContention | undefined;
+  readonly contendedLocks?: ContendedKeys | undefined;
   /** Detects conflicts between this client's commits locally. */
   readonly latches?: Latches | undefined;
   /** Overrides of `COMMIT_LIMITS`, from client options or tests. */

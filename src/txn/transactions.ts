@@ -14,8 +14,9 @@ import {
   type TransactionOptions,
   type TxnSettings,
 } from "./transaction/options.ts";
-import { ContentionManager } from "./contention/contention_manager.ts";
-import { KeyQueue } from "./contention/key_queue.ts";
+import { ClientContention } from "./contention/client_contention.ts";
+import { confirmLockValues, PRE_LOCK_TTL_MS } from "./contention/pre_locks.ts";
+import { Reservation } from "./contention/reservation.ts";
 import { type TxnContext } from "./context.ts";
 import { MinCommitTs } from "./commit/limits.ts";
 import { instrumentLockResolver, instrumentSession, measureStep } from "./transaction/instrument.ts";
@@ -45,14 +46,14 @@ export class Transactions {
   readonly #defaults: CallOptions;
   /** The session for transactions that have already begun. It still accepts calls during a graceful close. */
   readonly #admittedSession: TxnSession;
-  readonly #queue: KeyQueue;
+  readonly #contention: ClientContention;
 
   constructor(dependencies: TransactionsDependencies, defaults: CallOptions) {
     this.#dependencies = dependencies;
     this.#admittedSession = admittedSession(dependencies.session);
     this.#defaults = defaults;
-    this.#queue = dependencies.session.keyQueue ??
-      new KeyQueue(dependencies.session.settings.environment.clock);
+    this.#contention = dependencies.session.contention ??
+      new ClientContention(dependencies.session.settings.environment.clock);
   }
 
   /** Begins a transaction that the caller commits or rolls back. */
@@ -77,18 +78,16 @@ export class Transactions {
     const { session } = this.#dependencies;
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
     const settings = checkTransactionOptions(options, session.settings);
-    const staysOptimistic = settings.mode === "optimistic" || session.latches !== undefined ||
-      settings.pipelined !== undefined;
-    const { maxAttempts, pessimisticAfter = staysOptimistic ? Infinity : DEFAULT_PESSIMISTIC_AFTER } =
-      settings;
+    const { maxAttempts, pessimisticAfter = Infinity } = settings;
     if (settings.pipelined !== undefined && pessimisticAfter !== Infinity) {
       throw new TypeError(
         'Cannot use "pipelined" together with "pessimisticAfter": ' +
           "pipelined transactions take no pessimistic locks",
       );
     }
-    const canQueue = pessimisticAfter < maxAttempts;
-    const contention = canQueue ? new ContentionManager(this.#queue, settings) : undefined;
+    const { clock } = session.settings.environment;
+    const canLock = settings.pipelined === undefined;
+    let reservation: Reservation | undefined;
     const call = { timeoutMs: options.timeoutMs, signal: options.signal };
     const start = { name: "transaction", options: call, defaults: this.#defaults };
     return await runOperation(
@@ -101,30 +100,33 @@ export class Transactions {
           pessimisticAfter,
           isPessimistic: settings.isPessimistic,
           closing: session.closing,
-          skipsBackoff: (error) => contention?.isLocalConflict(error) === true,
-          onEnd: () => contention?.end(),
-          begin: async (plan, attemptOperation) => {
-            const { number, isPessimistic } = plan;
-            if (number > 1 && contention !== undefined) {
+          skipsBackoff: (error) => reservation?.next?.queuedError === error,
+          onEnd: () => reservation?.end(),
+          begin: async ({ number, isPessimistic, conflictKeys }, attemptOperation) => {
+            const canRetry = number < maxAttempts;
+            const prediction = reservation?.next;
+            const hooks = reservation = new Reservation({
+              contention: this.#contention,
+              prediction,
+              canRetry,
+              canLock,
+            });
+            if (prediction !== undefined) {
+              const deadline = attemptOperation.deadline.withSignal(session.closing);
               await measureStep(
                 { details: settings.details, session },
                 { step: "lock" },
-                () => contention.reserve(plan, attemptOperation.deadline.withSignal(session.closing)),
+                () => hooks.reserve(conflictKeys, settings.maxKeys, deadline),
               );
             }
             // TiKV's deadlock detector does not cover a prewrite that backs off on a lock. The prewrite
             // therefore fails instead, and the retry waits with pessimistic locks.
-            const abortOnLockWait = !isPessimistic && canQueue;
-            const canRequeue = number < maxAttempts && canQueue;
-            const rangeLockRole = contention?.hasPreLocks === true
-              ? "holds"
-              : canRequeue
-              ? "yields"
-              : undefined;
+            const abortOnLockWait = !isPessimistic && canLock && (canRetry || hooks.hasPreLocks);
+            const rangeLockRole = hooks.hasPreLocks ? "holds" : canRetry ? "yields" : undefined;
             const core = await this.#open(
               { ...settings, isPessimistic, abortOnLockWait, rangeLockRole },
               attemptOperation,
-              contention,
+              hooks,
             );
             return {
               ...NO_PRETENURE,
@@ -137,9 +139,9 @@ export class Transactions {
                   calls: core.callNames,
                   revealKeys: session.settings.revealKeys,
                 }),
-              prepare: async (attemptOperation) => {
-                if (number > 1) await contention?.prepare(core, attemptOperation);
-              },
+              prepare: (attemptOperation) => hooks.prepare(core, attemptOperation),
+              enclose: (callback) => hooks.enclose(callback, clock.now()),
+              confirmReads: (attemptOperation) => confirmLockValues(core, attemptOperation),
               finish: (attemptOperation) => core.finish(attemptOperation),
               abandon: (reason, attemptOperation) => core.abandon(reason, attemptOperation),
             };
@@ -159,7 +161,7 @@ export class Transactions {
   async #open(
     settings: TxnSettings,
     operation: Operation,
-    hooks?: ContentionManager,
+    hooks?: Reservation,
   ): Promise<TransactionCore> {
     const { pipelining } = this.#dependencies;
     if (settings.pipelined !== undefined && pipelining === undefined) {
@@ -194,6 +196,7 @@ export class Transactions {
     const readSettings = {
       ...txnSnapshotSettings(settings.context, settings.routes),
       details: details?.reads,
+      waitsForTso: true,
     };
     // A pipelined transaction must not block on the locks that it has flushed.
     const resolvedLocks = settings.pipelined && [startTs];
@@ -211,6 +214,7 @@ export class Transactions {
       writeContext: settings.writeContext,
       minCommitTs: new MinCommitTs(),
       isSerializable: settings.isSerializable,
+      lockTtlMs: hooks?.hasPreLocks === true ? PRE_LOCK_TTL_MS : undefined,
       onBackground: hooks === undefined ? settings.onBackground : (task) => {
         hooks.onBackground(task);
         settings.onBackground?.(task);
@@ -276,5 +280,3 @@ export class Transactions {
 }
 
 const NO_DEADLINE = { at: Infinity, startedAt: 0 };
-
-const DEFAULT_PESSIMISTIC_AFTER = 3;

@@ -212,7 +212,7 @@ export const OWN: readonly KnownBug[] = [
     from: "7ffd39b",
     patches: [{
       file: "src/rpc/batch/stream.ts",
-      text: "const expiresAt = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;",
+      text: "const expiresAt = Math.min(deadline.at, now + MAX_EXECUTION_MS) + GRACE_MS;",
       replacement: "const expiresAt = Infinity;",
     }],
     caughtBy: {

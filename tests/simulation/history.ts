@@ -22,6 +22,11 @@ export interface TxnRecord {
   /** Whether reads use an unknown timestamp after `startTs`. */
   readonly readsAfterStartTs: boolean;
   /**
+   * The real startTs of an attempt with pre-locks. If it loses one, it reads that key as it was at some time
+   * since, and must then fail.
+   */
+  readonly preLockedFromTs?: bigint | undefined;
+  /**
    * Other transactions may roll back expired flushed locks, after which this one no longer reads those
    * writes.
    */
@@ -58,7 +63,7 @@ export class History {
   add(
     record:
       & Pick<TxnRecord, "description" | "startedAt" | "startTs">
-      & Partial<Pick<TxnRecord, "isCausal" | "readsAfterStartTs" | "isPipelined">>,
+      & Partial<Pick<TxnRecord, "isCausal" | "readsAfterStartTs" | "preLockedFromTs" | "isPipelined">>,
   ): TxnRecord {
     const txn: TxnRecord = {
       isCausal: false,
@@ -89,7 +94,7 @@ export class History {
   check(): void {
     const versions = this.#versions();
     for (const txn of this.txns) {
-      for (const read of txn.reads) {
+      for (const read of txn.reads.filter((read) => !mayBeOfLostLock(txn, read, versions))) {
         if (typeof read.at !== "number") this.#checkRead(txn, read.at, { read, versions });
       }
       this.#checkUnknownSnapshots(txn, versions);
@@ -163,7 +168,7 @@ export class History {
   #checkUnknownSnapshots(txn: TxnRecord, versions: Map<string, Version[]>): void {
     const snapshots = new Map<number, ReadRecord[]>();
     for (const read of txn.reads) {
-      if (typeof read.at !== "number") continue;
+      if (typeof read.at !== "number" || mayBeOfLostLock(txn, read, versions)) continue;
       snapshots.set(read.at, [...snapshots.get(read.at) ?? [], read]);
       // A key that was locked later may have a newer version.
       if (txn.writes.has(read.key) && !txn.locked.has(read.key)) {
@@ -249,4 +254,20 @@ function isInsertThenDelete({ inserted, writes }: TxnRecord, key: string): boole
 
 function nameOf({ id, description, startTs, commitTs, outcome }: TxnRecord): string {
   return `#${id} (${description}, ${startTs} to ${commitTs ?? outcome})`;
+}
+
+/** Whether a failed attempt has read a value that was current at some time after it began to pre-lock keys. */
+function mayBeOfLostLock(
+  txn: TxnRecord,
+  { key, value }: ReadRecord,
+  versions: Map<string, Version[]>,
+): boolean {
+  const { preLockedFromTs: fromTs } = txn;
+  if (fromTs === undefined || txn.outcome !== "failed") return false;
+  const list = versions.get(key) ?? [];
+  const before = list.findLast(({ commitTs }) => commitTs <= fromTs);
+  const since = list.filter(({ commitTs }) =>
+    commitTs > fromTs && (txn.readsAfterStartTs || commitTs <= txn.startTs)
+  );
+  return [before, ...since].some((version) => version?.value === value);
 }

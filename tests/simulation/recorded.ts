@@ -301,7 +301,15 @@ export async function runCall(
     // A pessimistic retry first locks the conflicting keys, and reads at that forUpdateTs.
     const readsAfterStartTs = txn.mode === "pessimistic" && attempts.length > 0;
     const startTs = readsAfterStartTs ? txn.startTs : txn.readTs;
-    const record = history.add({ description, startedAt, startTs, readsAfterStartTs, isPipelined });
+    const preLockedFromTs = txn.readTs > txn.startTs ? txn.startTs : undefined;
+    const record = history.add({
+      description,
+      startedAt,
+      startTs,
+      readsAfterStartTs,
+      preLockedFromTs,
+      isPipelined,
+    });
     for (const before of attempts) before.outcome = "failed";
     record.outcome = "unknown";
     attempts.push(record);

@@ -21,6 +21,10 @@ export class Work {
   hasLocks = false;
   /** While it holds a reservation, its requests are sent without waiting. */
   reservations = 0;
+  /** The writes that were sent and then cancelled or timed out, and whose responses have not arrived. */
+  abandonedWrites = 0;
+  /** Called when `abandonedWrites` returns to 0. */
+  onWritesReturned: (() => void) | undefined;
   #waiting: WaitingRequest[] | undefined;
 
   /** @param transaction the deadline of a transaction; `Infinity` if the caller commits it */
@@ -33,6 +37,10 @@ export class Work {
   /** Registers a request that waits before the work has started. */
   addWaiting(request: WaitingRequest): void {
     (this.#waiting ??= []).push(request);
+  }
+
+  onLateWriteResponse(): void {
+    if (--this.abandonedWrites === 0) this.onWritesReturned?.();
   }
 
   start(): void {

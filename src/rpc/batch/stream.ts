@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Work } from "../../async/operation/work.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
@@ -142,7 +143,7 @@ export class BatchStream implements EntryContainer {
 
   abandon(entry: BatchEntry): void {
     if (this.#pending.delete(entry.id)) {
-      this.#abandoned.add(entry.id, entry.deadline.at, this.#clock.now());
+      this.#abandoned.add(entry, this.#clock.now());
     }
     this.#endIfDone();
   }
@@ -344,8 +345,8 @@ class AbandonedCommands {
   readonly #inFlight = new Map<number, AbandonedCommand>();
   #expiries = new DeadlineHeap<AbandonedCommand>();
   // IDs that no longer count as in flight: the most recent ones, and the generation before them.
-  #expiredIds = new Set<number>();
-  #olderIds = new Set<number>();
+  #expiredIds = new Map<number, AbandonedCommand>();
+  #olderIds = new Map<number, AbandonedCommand>();
 
   /** Number of commands that count as in flight. */
   get count(): number {
@@ -356,16 +357,18 @@ class AbandonedCommands {
     return this.#inFlight.size + this.#expiredIds.size + this.#olderIds.size;
   }
 
-  add(id: number, deadlineAt: number, now: number): void {
-    const command = { id, heapIndex: -1 };
+  add({ id, deadline, permit }: BatchEntry, now: number): void {
+    const command = { id, heapIndex: -1, work: permit?.isWrite === true ? permit.work : undefined };
+    if (command.work !== undefined) command.work.abandonedWrites++;
     this.#inFlight.set(id, command);
-    const expiresAt = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;
+    const expiresAt = Math.min(deadline.at, now + MAX_EXECUTION_MS) + GRACE_MS;
     this.#expiries.add(command, expiresAt);
   }
 
   /** Removes a command when its response arrives. Returns false if the ID is unknown. */
   remove(id: number): boolean {
     const command = this.#inFlight.get(id);
+    (command ?? this.#expiredIds.get(id) ?? this.#olderIds.get(id))?.work?.onLateWriteResponse();
     if (command === undefined) return this.#expiredIds.delete(id) || this.#olderIds.delete(id);
     this.#expiries.remove(command);
     return this.#inFlight.delete(id);
@@ -376,9 +379,9 @@ class AbandonedCommands {
     const expiries = this.#expiries;
     for (let next = expiries.takeExpired(now); next !== undefined; next = expiries.takeExpired(now)) {
       this.#inFlight.delete(next.id);
-      if (this.#expiredIds.add(next.id).size < MAX_EXPIRED_IDS) continue;
+      if (this.#expiredIds.set(next.id, next).size < MAX_EXPIRED_IDS) continue;
       this.#olderIds = this.#expiredIds;
-      this.#expiredIds = new Set();
+      this.#expiredIds = new Map();
     }
     return expiries.earliestAt;
   }
@@ -393,6 +396,8 @@ class AbandonedCommands {
 
 interface AbandonedCommand extends HeapEntry {
   readonly id: number;
+  /** Set for a write. */
+  readonly work: Work | undefined;
 }
 
 // Allocating the buffer for a large response costs more than filling it, so all batch streams in the process

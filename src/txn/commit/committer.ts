@@ -27,7 +27,7 @@
 // - An undetermined transaction is neither rolled back nor retried: a rollback could remove secondaries of a
 //   committed transaction, and a retry could apply it twice. Lock resolution (`locks/lock_resolver.ts`)
 //   decides it: when another transaction encounters a lock, or through `TxnContext.forceOutcome()`, which
-//   runs for `UndeterminedError.resolve()` and in the background after a delay.
+//   runs for `UndeterminedError.resolve()` and in the background once the requests have returned.
 // - In 2PC the primary is committed before any other batch. A rollback also starts with the primary,
 //   unless TiKV rejected its prewrite.
 // - All keys have the same commitTs. Only the primary's Commit may be retried with a later one, after a reader
@@ -325,10 +325,12 @@ export async function commitPipelined(
  */
 async function prepareTimestamps(state: CommitState, operation: Operation): Promise<void> {
   const { txn, isCausal, commitWait, checkSchema, stamp } = state.options;
-  if (stamp !== undefined && commitWait === undefined) state.raiseMinCommitTs(stamp.ts + 1n);
-  else if (state.commitsInPrewrite && (!isCausal || commitWait !== undefined)) {
-    // Linearizability: commitTs must exceed the startTs of every transaction that began before this call.
-    state.raiseMinCommitTs(await fetchTsWithCommitWait(state, operation) + 1n);
+  if (stamp !== undefined && commitWait === undefined && stamp.ts + 1n >= state.minCommitTs) {
+    state.raiseMinCommitTs(stamp.ts + 1n);
+  } else if (state.commitsInPrewrite && (!isCausal || commitWait !== undefined || stamp !== undefined)) {
+    // Linearizability: commitTs must exceed the startTs of every transaction that began before this call,
+    // and must not exceed that of one that begins after it.
+    state.raiseMinCommitTs(await fetchTsFrom(state, state.minCommitTs - 1n, operation) + 1n);
   }
   const { latest: latestTs = txn.startTs } = txn.session.oracle;
   assertNotTooOld(state, latestTs);
@@ -342,15 +344,9 @@ async function prepareTimestamps(state: CommitState, operation: Operation): Prom
 /** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */
 async function fetchCommitTs(state: CommitState, operation: Operation): Promise<Timestamp> {
   const { acceptsCommitTs, checkSchema, validate, txn } = state.options;
-  let commitTs = await fetchTsWithCommitWait(state, operation);
-  // With serializable validation the locks have no min_commit_ts, so the client must enforce commitTs >=
-  // minCommitTs itself. A fair lock can be granted on top of an async commit whose commitTs PD has not
-  // allocated yet. Committing at that same timestamp would overwrite its version.
-  while (validate !== undefined && commitTs < state.minCommitTs) {
-    const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
-    await operation.backoffs.wait("commitTSLag", cause);
-    commitTs = await fetchTsWithCommitWait(state, operation);
-  }
+  // With serializable validation the locks have no min_commit_ts, so the client must enforce it. Committing
+  // at the timestamp of a locked version would overwrite that version.
+  const commitTs = await fetchTsFrom(state, validate === undefined ? 0n : state.minCommitTs, operation);
   await checkSchema?.(commitTs);
   assertNotTooOld(state, commitTs);
   assertVersionstampDeadline(state, commitTs);
@@ -361,6 +357,19 @@ async function fetchCommitTs(state: CommitState, operation: Operation): Promise<
   }
   await validate?.(commitTs, operation);
   return commitTs;
+}
+
+/**
+ * Fetches a timestamp of at least `minTs`. A fair lock can be granted on top of an async commit or 1PC whose
+ * commitTs PD has not allocated yet.
+ */
+async function fetchTsFrom(state: CommitState, minTs: bigint, operation: Operation): Promise<Timestamp> {
+  for (;;) {
+    const ts = await fetchTsWithCommitWait(state, operation);
+    if (ts >= minTs) return ts;
+    const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
+    await operation.backoffs.wait("commitTSLag", cause);
+  }
 }
 
 /**

@@ -19,7 +19,7 @@ import type {
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { windowAround } from "../key_requests.ts";
-import type { LockWaitHandle } from "../locks/lock.ts";
+import { isPessimisticLock, type LockWaitHandle } from "../locks/lock.ts";
 import { lockConflictError, lockWaitError } from "../locks/write_error.ts";
 import { lockSizer } from "./limits.ts";
 import { classifyKeyErrors } from "./prewrite_errors.ts";
@@ -221,6 +221,12 @@ async function prewriteBatch(
         await lockInserts(blockingLocks.map(({ key }) => key), operation);
         continue;
       }
+      // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join
+      // that queue and would starve.
+      const { abortOnLockWait = false, isContended = false } = state.options;
+      const hasLockQueue = (isContended && isPessimisticLock(blocker)) ||
+        (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
+      if (abortOnLockWait && hasLockQueue) throw lockConflictError(state.options.txn, blocker);
       if (lockWait === undefined) {
         lockWait = locks.lockWaits.watch(startTs);
         state.blockedBatches++;
@@ -234,11 +240,7 @@ async function prewriteBatch(
       if (waitMs > 0) {
         // If there are other batches, their prewrite locks may block other transactions during this wait.
         const hasOtherBatches = batch.mutations.length < state.options.mutations.length;
-        // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join
-        // that queue and would starve.
-        const hasLockQueue = state.options.isContended === true ||
-          (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
-        if (state.options.abortOnLockWait === true && (hasOtherBatches || hasLockQueue)) {
+        if (abortOnLockWait && (hasOtherBatches || isContended)) {
           throw lockConflictError(state.options.txn, blocker);
         }
         const cause = lockWaitError(state.options.txn, blocker, "the prewrite is blocked");

@@ -5,7 +5,7 @@
 import type { Clock, Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
-import { RemoteContention } from "./remote_contention.ts";
+import type { ContendedKeys } from "./contended_keys.ts";
 
 /** A key that an attempt expects to access. */
 export interface KeyClaim {
@@ -51,11 +51,7 @@ export interface AcquireOptions {
   readonly hasPriority?: boolean | undefined;
 }
 
-/**
- * The base lease duration. When a lease expires, the attempt's permit is released, as are the pessimistic
- * locks that an optimistic transaction acquired before its callback. This breaks a deadlock that TiKV cannot
- * detect: a callback that awaits another transaction, which is blocked on the same keys.
- */
+/** The base duration of a lease, which breaks the deadlocks that neither TiKV nor this client can detect. */
 export const LEASE_MS = 1_000;
 
 export const QUEUE_WAIT_ACTION = "wait for conflicting transactions of this client";
@@ -67,19 +63,19 @@ export const QUEUE_WAIT_ACTION = "wait for conflicting transactions of this clie
  * add a long delay.
  */
 export class KeyQueue {
-  readonly remote: RemoteContention;
   readonly #clock: Clock;
+  readonly #remoteKeys: ContendedKeys;
   readonly #keys = new KeyMap<KeyState>();
   #sequence = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, remoteKeys: ContendedKeys) {
     this.#clock = clock;
-    this.remote = new RemoteContention(clock);
+    this.#remoteKeys = remoteKeys;
   }
 
   /** Whether no key is claimed or marked as contended by other clients. */
   get isIdle(): boolean {
-    return this.#keys.size === 0 && this.remote.isEmpty;
+    return this.#keys.size === 0 && this.#remoteKeys.isEmpty;
   }
 
   /**
@@ -88,7 +84,7 @@ export class KeyQueue {
    */
   isQueued({ key, isWrite }: KeyClaim): boolean {
     const state = this.#keys.get(key);
-    if (state === undefined || (!state.isHot && !this.remote.has(key))) return false;
+    if (state === undefined || (!state.isHot && !this.#remoteKeys.has(key))) return false;
     if (isWrite && state.waiting.size > 0) return true;
     for (const holder of state.holders) {
       if (!isWrite && !holder.isWrite) break;
@@ -162,7 +158,7 @@ export class KeyQueue {
       };
       this.#keys.set(key, state);
     }
-    state.window = this.remote.has(key) ? 0 : MAX_OVERTAKES;
+    state.window = this.#remoteKeys.has(key) ? 0 : MAX_OVERTAKES;
     const claim = { entry, state, isWrite, ticket: state.tickets++ };
     state.isHot ||= conflictsWithHolder(claim) || conflictingWaiters(claim).size > 0;
     const [oldest] = state.waiting;

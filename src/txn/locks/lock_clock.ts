@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../../async/operation/operation.ts";
+import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { Oracle } from "../session.ts";
@@ -61,6 +62,21 @@ export class LockClock implements Oracle {
   assertIssued(ts: Timestamp, operation: Operation, action: string): void | Promise<void> {
     if (this.#last !== undefined && ts <= this.#last.ts) return;
     return this.#validateWithPd(ts, operation, action);
+  }
+
+  /**
+   * Waits until PD has allocated a timestamp that a store calculated. Each async commit or 1PC on a key
+   * exceeds the previous one, so a series with `causalConsistency` can overtake the TSO.
+   */
+  waitUntilIssued(ts: Timestamp, operation: Operation): void | Promise<void> {
+    if (this.#last === undefined || ts > this.#last.ts) return this.#pollPd(ts, operation);
+  }
+
+  async #pollPd(ts: Timestamp, operation: Operation): Promise<void> {
+    while (await this.timestamp(operation) < ts) {
+      const cause = new TikvError("timeout", "Cannot read: the TSO is behind a version that was locked");
+      await operation.backoffs.wait("commitTSLag", cause);
+    }
   }
 
   /**

@@ -295,7 +295,8 @@ export class PessimisticLocks {
     // write conflict anyway. A statement retry already holds the locks of its previous run.
     const isOrdered = options.isFair && !options.isShared && options.waitMs > 0 &&
       options.forUpdateTs === undefined &&
-      (this.#statementLocks?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
+      (options.isPreLock === true || (this.#statementLocks?.size ?? 0) === 0) &&
+      targets.length <= MAX_ORDERED_KEYS;
     if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
     const waitUntil = this.#now() + options.waitMs;
     const { routing: { regions }, oracle, contendedLocks } = this.#txn.session;
@@ -307,7 +308,8 @@ export class PessimisticLocks {
       batch: readonly LockTarget[],
       onBlocked?: LockCallOptions["onBlocked"],
     ): Promise<LockedKey[]> => {
-      const waitMs = onBlocked === undefined ? Math.max(1, waitUntil - this.#now()) : 0;
+      const remainingMs = options.isPreLock === true ? options.waitMs : Math.max(1, waitUntil - this.#now());
+      const waitMs = onBlocked === undefined ? remainingMs : 0;
       const locked = await this.#lockBatch(
         batch,
         { ...options, waitMs, onBlocked, owners, recentTs },
@@ -388,7 +390,8 @@ export class PessimisticLocks {
         if (key.conflictTs > 0n) this.#isContended = true;
         const isMissing = options.locksOnlyIfExists && key.exists !== true;
         // Start heartbeats now: locking the other keys may take longer than the TTL.
-        if (!isMissing && equalBytes(key.target.key, primary)) this.#heartbeat.start(primary);
+        if (isMissing || !equalBytes(key.target.key, primary)) return;
+        this.#heartbeat.start(primary, { ttlMs: this.#txn.lockTtlMs });
       },
       onAbandon: (pendingTargets, response) => {
         isResponseConclusive = false;

@@ -39,6 +39,8 @@ export interface LockCallOptions {
   readonly isShared: boolean;
   /** Use fair locking: a single key is locked as soon as it is released, even if it has a newer version. */
   readonly isFair: boolean;
+  /** `waitMs` applies to each key, and the keys are locked in order even if provisional locks are held. */
+  readonly isPreLock?: boolean | undefined;
   /** The commit has begun, so other transactions may be waiting for its prewrite locks. */
   readonly isInCommit?: boolean | undefined;
   /** If set, a batch that encounters a lock or a newer version is skipped, and the key is reported here. */
@@ -399,7 +401,7 @@ export function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint)
     primaryLock: call.primary,
     startVersion: txn.startTs,
     // Lock TTLs are measured from startTs.
-    lockTtl: BigInt(elapsedMsOf(txn) + MANAGED_LOCK_TTL_MS),
+    lockTtl: BigInt(elapsedMsOf(txn) + (txn.lockTtlMs ?? MANAGED_LOCK_TTL_MS)),
     forUpdateTs,
     isFirstLock: call.isFirstLock,
     waitTimeout: waitMs,

@@ -22,7 +22,7 @@ export interface SnapshotDependencies {
   readonly session: Session;
   readonly locks: LockResolver;
   readonly safePoint: SafePointCache;
-  readonly clock: Pick<LockClock, "assertPast" | "now">;
+  readonly clock: Pick<LockClock, "assertPast" | "waitUntilIssued" | "now">;
   readonly staleTs: Pick<StaleTsProvider, "tsAgo" | "boundedTs">;
   /** Set by reads that must not wait for every live lock. */
   readonly limitLockWait?: LockWaitLimit | undefined;
@@ -69,7 +69,10 @@ export class SnapshotContext {
     if (this.isLatest) return;
     this.deps.safePoint.prepare(this.ts);
     if (this.#isTsValidated) return;
-    const pendingCheck = this.deps.clock.assertPast(this.ts, operation);
+    const { clock } = this.deps;
+    const pendingCheck = this.settings.waitsForTso === true
+      ? clock.waitUntilIssued(this.ts, operation)
+      : clock.assertPast(this.ts, operation);
     if (pendingCheck !== undefined) return pendingCheck.then(() => void (this.#isTsValidated = true));
     this.#isTsValidated = true;
   }

@@ -113,6 +113,8 @@ export interface SnapshotSettings {
   readonly firstAttemptTimeoutMs: number | undefined;
   readonly cacheBytes: number;
   readonly details: ReadDetails | undefined;
+  /** Whether the timestamp may come from a lock. If it is ahead of the TSO, reads then wait instead of failing. */
+  readonly waitsForTso?: boolean | undefined;
 }
 
 /** Selects the read timestamp. If no field is set, it is fetched from the TSO. */

@@ -13,6 +13,7 @@ import {
   type CommitterOptions,
   type CommitWait,
 } from "../commit/commit_state.ts";
+import { confirmLockValues } from "../contention/pre_locks.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
 import { createValidator, type OnReserved, planCommit, type TxnCommitPlan } from "./plan.ts";
@@ -52,6 +53,7 @@ async function planAndCommit(
   const isContended = await data.hooks?.beforeCommit(data, operation);
   const plan = await planCommit(data, operation, { isContended, onReserved });
   if (plan === undefined) {
+    if (reads.lockValues.length > 0) await confirmLockValues(data, operation);
     // Validate even without writes: locking reads and `current` statements may have read at different
     // timestamps.
     await createValidator(data, [])?.(await txn.session.oracle.timestamp(operation), operation);

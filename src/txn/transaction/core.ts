@@ -12,6 +12,7 @@ import { onAborted } from "../../async/sync/abort.ts";
 import { Canceler } from "../../async/sync/canceler.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Timer } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { TikvError } from "../../errors.ts";
@@ -35,7 +36,7 @@ import { notActiveError, type TransactionState } from "./state.ts";
 import { type CommitContext, commitWrites } from "./commit.ts";
 import type { AttemptHooks, CommitResult, TransactionData } from "./data.ts";
 import type { TransactionStep } from "./details.ts";
-import { lockAhead } from "../contention/lock_ahead.ts";
+import { confirmLockValues } from "../contention/pre_locks.ts";
 import { TransactionReads } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 import { type WriteGuard, WriteGuards } from "./write_guards.ts";
@@ -207,10 +208,10 @@ export class TransactionCore implements TransactionData {
     return measureStep({ details, session: this.txn.session }, { ...NO_PRETENURE, step, operation }, work);
   }
 
-  /** Locks keys before the first read, and then advances the read timestamp to a new one from PD. */
-  async lockAhead(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
+  /** Runs the step that acquires pre-locks. */
+  runLocking<T>(operation: Operation, work: () => Promise<T>): Promise<T> {
     this.#rollBackOnClose({ holdsLocks: true });
-    await this.measured("lock", operation, () => lockAhead(this, keys, operation));
+    return this.measured("lock", operation, work);
   }
 
   get guards(): WriteGuards | undefined {
@@ -245,7 +246,10 @@ export class TransactionCore implements TransactionData {
    */
   async finish(operation: Operation): Promise<void> {
     this.#calls.detach();
-    if (this.#commitResult === undefined && this.#rollback !== undefined) return await this.#rollback;
+    if (this.#commitResult === undefined && this.#rollback !== undefined) {
+      await this.#rollback;
+      return await confirmLockValues(this, operation);
+    }
     await (this.#commitResult ??
       this.#startCommit((work) => {
         const commit = () => work(operation);
@@ -329,6 +333,7 @@ export class TransactionCore implements TransactionData {
   async #commit(
     run: (work: (operation: Operation) => Promise<CommitResult>) => Promise<CommitResult>,
   ): Promise<CommitResult> {
+    let deadline: Deadline | undefined;
     try {
       const source: CommitContext = {
         ...NO_PRETENURE,
@@ -337,9 +342,10 @@ export class TransactionCore implements TransactionData {
         keepAlive: (primary, options) => this.#heartbeat.start(primary, options),
         onStart: (commitState) => this.#commitState = commitState,
       };
-      const result = await run((operation) =>
-        this.measured("commit", operation, () => commitWrites(source, operation))
-      );
+      const result = await run((operation) => {
+        deadline = operation.deadline;
+        return this.measured("commit", operation, () => commitWrites(source, operation));
+      });
       this.#transition(states.committed(result.commitTs));
       return result;
     } catch (error) {
@@ -351,7 +357,7 @@ export class TransactionCore implements TransactionData {
         // pessimistic locks, which would block others until their TTL expires. A prewrite still in flight can
         // succeed without its pessimistic lock, if the key has no newer write.
         this.locks.rollBackInBackground("committed");
-        this.#resolveUndetermined(this.#commitState.options.primary);
+        this.#resolveUndetermined(this.#commitState.options.primary, deadline);
       } else {
         this.#transition(states.rollingBack(error));
         this.pipeline?.rollBack();
@@ -368,22 +374,26 @@ export class TransactionCore implements TransactionData {
 
   /**
    * Resolves an undetermined transaction in the background, so that its locks do not block others until their
-   * TTL expires. The delay lets in-flight requests arrive first.
+   * TTL expires. Its requests in flight may finish first; a later one fails on the rollback record.
    */
-  #resolveUndetermined(primary: Uint8Array): void {
-    const { settings: { environment: { clock } }, closing } = this.txn.session;
+  #resolveUndetermined(primary: Uint8Array, deadline: Deadline | undefined): void {
+    const { settings: { environment: { clock } }, closing, work } = this.txn.session;
     if (closing.aborted) return;
     const removeCloseListener = onAborted(closing, () => timer.cancel());
-    const timer = clock.timer(RESOLVE_DELAY_MS, () => {
+    const resolve = (): void => {
+      if (work !== undefined) work.onWritesReturned = undefined;
+      timer.cancel();
       removeCloseListener();
-      void startInBackground(
-        this.txn,
-        { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS },
-        async (operation) => {
-          await this.txn.forceOutcome(primary, operation);
-        },
-      );
-    }, { background: true });
+      const task = { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS } as const;
+      void startInBackground(this.txn, task, async (operation) => {
+        await this.txn.forceOutcome(primary, operation);
+      });
+    };
+    const timer = clock.timer(MAX_RESOLVE_DELAY_MS, resolve, { background: true });
+    // Unless the caller has left, a store reported that it may still apply the write, so wait for the timer.
+    if (work === undefined || deadline?.isExpired() !== true) return;
+    if (work.abandonedWrites === 0) resolve();
+    else work.onWritesReturned = resolve;
   }
 
   async #runRollback(
@@ -548,10 +558,8 @@ class TransactionCalls {
   }
 }
 
-/**
- * The delay before an undetermined commit is resolved, long enough for most in-flight requests to reach TiKV.
- */
-const RESOLVE_DELAY_MS = 5_000;
+/** The longest wait for the responses of an undetermined commit, before it is resolved. */
+const MAX_RESOLVE_DELAY_MS = 5_000;
 /** client-go's backoff budget for PessimisticRollback. */
 const ROLLBACK_TIMEOUT_MS = 20_000;
 

@@ -28,7 +28,7 @@ export interface TransactionData {
   readonly pipeline: Pipeline | undefined;
   /** Undefined unless a write has a guard. */
   readonly guards: WriteGuards | undefined;
-  /** Set for attempts of `client.transaction()` that can queue for contended keys. */
+  /** Set for attempts of `client.transaction()`. */
   readonly hooks: AttemptHooks | undefined;
   /** Whether the written keys are pessimistically locked before prewrite. */
   readonly locksWrites: boolean;

@@ -230,24 +230,20 @@ export interface BeginOptions extends CallOptions, ReplicaReadOptions, ContextOp
 /** Options of an automatically retried transaction. */
 export interface TransactionOptions extends Omit<BeginOptions, "startTs"> {
   /**
-   * Maximum number of times the callback runs.
+   * Maximum number of times the callback runs. Every retry first queues for the keys of the failed attempt.
    *
    * @default {10}
    */
   readonly maxAttempts?: number | undefined;
   /**
-   * Number of conflicts after which the transaction is retried in pessimistic mode.
+   * Number of conflicts after which the transaction is retried in pessimistic mode. Retries converge without
+   * it.
    *
-   * Earlier retries keep their mode, but first wait in the client's queue for the keys of the failed attempt.
-   * If other clients contend for those keys, the retry also locks them before the callback runs.
+   * **It changes the guarantees under load.** In pessimistic mode with snapshot isolation, `lock()`,
+   * `getForUpdate()`, `update()` and `increment()` accept a write that an earlier `get()` or `scan()` missed,
+   * so a callback that checks a value and then updates it can lose an update.
    *
-   * An optimistic commit that encounters another transaction's lock normally waits. It fails instead, which
-   * counts as a conflict, if it may already hold other locks or if other transactions are queued for that
-   * lock.
-   *
-   * A value of `maxAttempts` or more disables all of this, and retries only back off.
-   *
-   * @default {3} disabled with `mode: "optimistic"` or the client's `localLatches`
+   * @default never
    */
   readonly pessimisticAfter?: number | undefined;
 }

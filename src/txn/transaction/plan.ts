@@ -26,7 +26,7 @@ import {
   pessimisticActionOf,
   sizeOfMutation,
 } from "../commit/commit_state.ts";
-import { adoptLocks } from "../contention/lock_ahead.ts";
+import { adoptLocks, confirmLockValues } from "../contention/pre_locks.ts";
 import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";
 import type { TransactionData } from "./data.ts";
@@ -77,7 +77,7 @@ export async function planCommit(
   }
   const excludedKeys = applyFilter(data);
   if (!isPessimistic && data.buffer.keyCount === 0) return undefined;
-  adoptLocks(data);
+  if (!adoptLocks(data) && data.reads.lockValues.length > 0) await confirmLockValues(data, operation);
   const lockedAtCommit = data.locksWrites
     ? await lockUnlockedKeys(data, { excludedKeys, operation, isContended })
     : undefined;
@@ -211,8 +211,7 @@ async function lockUnlockedKeys(
     const isLazy = !reads.isHistorical && pessimisticActionOf(bufferedKey) === "constraint";
     const heldLock = locks.heldLock(key);
     if (heldLock === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
-    // An optimistic insert reports an existing key at commit, even if `lockAhead()` has already locked the
-    // key.
+    // An optimistic insert reports an existing key at commit, even if the key is pre-locked.
     if (!settings.isPessimistic && shouldNotExist && !bufferedKey.isFiltered && heldLock?.exists === true) {
       const value = entry.write.kind === "value" ? entry.write.value : undefined;
       throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key, value });

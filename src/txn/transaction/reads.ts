@@ -48,6 +48,8 @@ export class TransactionReads {
    * this.
    */
   lastScan: { readonly range: KeyRange; readonly limit: number } | undefined;
+  /** The pre-locks whose values serve reads and are not confirmed yet; see `contention/pre_locks.ts`. */
+  lockValues: readonly LockedKey[] = NO_LOCKS;
   readonly #options: TransactionReadsOptions;
   #snapshot: SnapshotSource;
   #ts: Timestamp;
@@ -59,7 +61,7 @@ export class TransactionReads {
     this.#snapshot = options.snapshotAt(options.readTs);
   }
 
-  /** The read timestamp: startTs, unless the `startTs` option or `lockAhead()` changed it. */
+  /** The read timestamp: startTs, unless the `startTs` option or pre-locks changed it. */
   get ts(): Timestamp {
     return this.#ts;
   }
@@ -94,9 +96,14 @@ export class TransactionReads {
     return this.statement?.log ?? this.#options.readSet?.main;
   }
 
-  setTs(ts: Timestamp): void {
+  /** Advances the read timestamp after pre-locks, and caches their values. */
+  setTs(ts: Timestamp, lockValues: readonly LockedKey[]): void {
     this.#ts = ts;
     this.#snapshot = this.at(ts);
+    this.lockValues = lockValues;
+    for (const { target, value } of lockValues) {
+      this.#snapshot.cache?.set(target.key, value && { value, commitTs: 0n });
+    }
   }
 
   /** Returns the running statement's snapshot, or else the transaction's. */
@@ -182,6 +189,8 @@ export class TransactionReads {
   }
 }
 
+const NO_LOCKS: readonly LockedKey[] = [];
+
 function toKeyRead(
   key: Uint8Array,
   { value, validation, ts }: Pick<KeyRead, "value" | "ts"> & Pick<TransactionRead, "validation">,
@@ -196,6 +205,7 @@ interface SourceBatch {
 
 export interface StatementRunOptions {
   readonly txn: TxnContext;
+  readonly locks: Pick<PessimisticLocks, "forUpdateTs">;
   readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly log: ReadLog | undefined;
 }
@@ -214,14 +224,16 @@ export class StatementRun {
   /** Records the attempt's reads in a serializable transaction. */
   readonly log: ReadLog | undefined;
   readonly #txn: TxnContext;
+  readonly #locks: StatementRunOptions["locks"];
   readonly #snapshotAt: (ts: Timestamp) => SnapshotSource;
   readonly #abortController = new AbortController();
   #readTs: Timestamp | undefined;
   #source: SnapshotSource | undefined;
   #conflict: StatementConflict | undefined;
 
-  constructor({ txn, snapshotAt, log }: StatementRunOptions) {
+  constructor({ txn, locks, snapshotAt, log }: StatementRunOptions) {
     this.log = log;
+    this.#locks = locks;
     this.#txn = txn;
     this.#snapshotAt = snapshotAt;
   }
@@ -243,8 +255,9 @@ export class StatementRun {
   /** Returns the attempt's snapshot, fetching its timestamp on first use. */
   async source(operation: Operation): Promise<SnapshotSource> {
     const ts = this.#readTs ?? await this.#txn.session.oracle.timestamp(operation);
-    // A concurrent read may have set it first.
-    this.#readTs ??= ts;
+    // A concurrent read may have set it first. A fair lock can be ahead of the TSO, and must not be missed.
+    const { forUpdateTs } = this.#locks;
+    this.#readTs ??= ts > forUpdateTs ? ts : forUpdateTs as Timestamp;
     return this.#source ??= this.#snapshotAt(this.#readTs);
   }
 

@@ -6,11 +6,13 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import type { ScanContext } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
+import type { SnapshotCache } from "../snapshot/snapshot_cache.ts";
 import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 
 /** Byte-level reads at one timestamp. */
 export interface SnapshotSource {
   readonly ts: Timestamp;
+  readonly cache?: Pick<SnapshotCache, "set"> | undefined;
   get(key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined>;
   /** Omits missing keys. */
   batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>>;

@@ -57,6 +57,7 @@ async function runCurrent<T>(
     for (let attempt = 1;; attempt++) {
       const run = core.reads.statement = new StatementRun({
         txn: core.txn,
+        locks: core.locks,
         snapshotAt: (ts) => core.reads.at(ts),
         log: readSet?.createLog(previousLogs.at(-1)),
       });

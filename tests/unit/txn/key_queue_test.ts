@@ -5,24 +5,27 @@ import { test } from "node:test";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
+import { ContendedKeys } from "../../../src/txn/contention/contended_keys.ts";
 import { KeyQueue, LEASE_MS, type Permit } from "../../../src/txn/contention/key_queue.ts";
 
 /** In the key strings of these tests, an upper-case letter writes a key and a lower-case letter reads it. */
 function setUp(): {
   clock: ManualClock;
   queue: KeyQueue;
+  remoteKeys: ContendedKeys;
   acquire: (letters: string, timeoutMs?: number, hasPriority?: boolean) => Promise<Permit>;
   sleep: (ms: number) => Promise<void>;
 } {
   const clock = new ManualClock();
-  const queue = new KeyQueue(clock);
+  const remoteKeys = new ContendedKeys(clock);
+  const queue = new KeyQueue(clock, remoteKeys);
   const acquire = (letters: string, timeoutMs = Infinity, hasPriority = false) =>
     queue.acquire(
       Array.from(letters, (letter) => ({ key: utf8Encode(letter.toLowerCase()), isWrite: letter < "a" })),
       { deadline: Deadline.after(clock, timeoutMs), isActive: () => true, hasPriority },
     );
   const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
-  return { clock, queue, acquire, sleep };
+  return { clock, queue, remoteKeys, acquire, sleep };
 }
 
 test("conflicting acquire() calls never hold permits concurrently, and every call completes or times out", async () => {
@@ -74,8 +77,8 @@ test("a multi-key waiter is overtaken a bounded number of times and does not sta
 
 test("a waiter is not overtaken on a key that is contended by other clients", async () => {
   for (const [isRemotelyContended, expected] of [[false, ["B", "AB"]], [true, ["AB", "B"]]] as const) {
-    const { clock, queue, acquire, sleep } = setUp();
-    if (isRemotelyContended) queue.remote.add(utf8Encode("b"));
+    const { clock, remoteKeys, acquire, sleep } = setUp();
+    if (isRemotelyContended) remoteKeys.add(utf8Encode("b"));
     const first = await acquire("A");
     const order: string[] = [];
     const waiters = ["AB", "B"].map(async (letters) => {
@@ -111,17 +114,6 @@ test("renew() restarts a permit's lease", async () => {
   assert.equal(clock.now() - startedAt, 2_500);
 });
 
-test("overlapping sets of contended keys converge on one group, and disjoint sets keep their own", () => {
-  const { remote } = setUp().queue;
-  const merge = (letters: string) => remote.mergeGroups(Array.from(letters, (key) => utf8Encode(key)))?.[0];
-  for (const key of "abcdxy") remote.add(utf8Encode(key));
-  assert.equal(
-    String.fromCharCode(...["cd", "ab", "bc", "cd", "xyz"].map((keys) => merge(keys) ?? 0)),
-    "caaax",
-  );
-  assert.equal(merge("z"), undefined);
-});
-
 test("a permit that is not released expires", async () => {
   const { clock, acquire } = setUp();
   const startedAt = clock.now();
@@ -134,15 +126,15 @@ test("a permit that is not released expires", async () => {
 });
 
 test("a key is no longer marked as remotely contended after three uncontended locks or 10 s", async () => {
-  const { clock, queue } = setUp();
+  const { clock, queue, remoteKeys } = setUp();
   const [a, b] = [utf8Encode("a"), utf8Encode("b")];
-  for (const key of [a, b]) queue.remote.add(key);
-  assert.deepEqual([1, 2, 3].map(() => (queue.remote.recordUncontendedLock(a), queue.remote.has(a))), [
+  for (const key of [a, b]) remoteKeys.add(key);
+  assert.deepEqual([1, 2, 3].map(() => (remoteKeys.recordUncontendedLock(a), remoteKeys.has(a))), [
     true,
     true,
     false,
   ]);
-  assert.equal(queue.remote.has(b), true);
+  assert.equal(remoteKeys.has(b), true);
   await clock.advance(10_000);
-  assert.deepEqual([queue.remote.has(b), queue.isIdle], [false, true]);
+  assert.deepEqual([remoteKeys.has(b), queue.isIdle], [false, true]);
 });

@@ -334,18 +334,11 @@ test("a queued call honors its signal and timeout without blocking the queue", (
     await rejectsKind(increment(fixture.client, { timeoutMs: 30 }), "timeout");
   }));
 
-test('calls with mode "optimistic" or a single attempt neither queue nor lock', () =>
-  withHotKey(async (fixture) => {
-    let added = 0n;
-    for (const options of [{ mode: "optimistic", maxAttempts: 3 }, { maxAttempts: 1 }] as const) {
-      added += await runPreLocked(fixture, () => assert.fail("locked ahead"), {
-        ...options,
-        onLock: "conflict",
-      })
-        .catch((error) => (assert.match(error.message, /^Write conflict(?!.*queued)/), 0n));
-    }
-    return added;
-  }));
+test("a call with a single attempt neither queues nor locks", () =>
+  withHotKey((fixture) =>
+    runPreLocked(fixture, () => assert.fail("locked ahead"), { maxAttempts: 1, onLock: "conflict" })
+      .catch((error) => (assert.match(error.message, /^Write conflict(?!.*queued)/), 0n))
+  ));
 
 test("after contention ends, a transaction runs once and sends no extra requests", async () => {
   await using fixture = await startClientFixture();

@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+// The decisions of contention handling, as pure functions. `reservation.ts` has the overview.
+
+import type { Access } from "./read_write_set.ts";
+
+export type ReservationState = "unreserved" | "permitted" | "locked" | "released" | "ended";
+
+/** What is known about a key of the last failed attempt. */
+export interface KeyFacts {
+  readonly access: Access;
+  /** Whether the attempt before it accessed the key too; undefined if there was none. */
+  readonly isStable: boolean | undefined;
+  /** Whether other clients are known to contend for the key. */
+  readonly isRemote: boolean;
+}
+
+/** Returns the keys that a retry pre-locks. `isForced` locks even without evidence of other clients. */
+export function chooseLocks<K extends KeyFacts>(
+  keys: readonly K[],
+  { isForced, maxKeys }: { readonly isForced: boolean; readonly maxKeys: number },
+): K[] {
+  const remoteKeys = keys.filter(({ isRemote }) => isRemote);
+  // Locking a key serializes its readers, so do it only if validation would almost always fail.
+  const locksReads = remoteKeys.filter(({ access }) => access === "read").length > MAX_UNLOCKED_READS;
+  return keys.filter(({ access, isStable, isRemote }) => {
+    // Pre-locks count toward `maxKeys`.
+    if (access === "read" && 2 * keys.length > maxKeys) return false;
+    if (isStable !== undefined) return isStable;
+    if (access === "update") return isForced || remoteKeys.length > 0;
+    // A blind write may be derived from an updated value, like an order's number. Locking it would block
+    // the holder of that value, which now needs this key.
+    return access === "write" ? isRemote : locksReads;
+  });
+}
+
+/** `fail-on-lock` and `wait` say how a commit treats a live lock. `requeue` fails without sending it. */
+export type CommitAction = "fail-on-lock" | "wait" | "requeue";
+
+export interface CommitFacts {
+  readonly state: ReservationState;
+  readonly canRetry: boolean;
+  /** Whether a retry could wait for a lock in TiKV's queue. */
+  readonly canLock: boolean;
+  /** Whether the commit would invalidate a queued attempt, and has nothing to lose by joining the queue. */
+  readonly mustQueue: boolean;
+  /** Whether an optimistic prewrite would meet the lock queue of other clients, which it cannot join. */
+  readonly isRemote: boolean;
+}
+
+export function commitActionOf({ state, canRetry, canLock, mustQueue, isRemote }: CommitFacts): CommitAction {
+  if (state === "locked") return "fail-on-lock";
+  if (!canRetry) return "wait";
+  if (mustQueue) return "requeue";
+  return canLock && (state !== "unreserved" || isRemote) ? "fail-on-lock" : "wait";
+}
+
+/** Whether a key is marked as contended after a conflict with another client. */
+export function isMarked({ access, isStable }: Omit<KeyFacts, "isRemote">, isConflictKey: boolean): boolean {
+  return isStable === undefined ? access === "update" : isStable && (isConflictKey || access !== "read");
+}
+
+const MAX_UNLOCKED_READS = 8;

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  chooseLocks,
+  commitActionOf,
+  isMarked,
+  type KeyFacts,
+} from "../../../src/txn/contention/decisions.ts";
+
+/** A key is its access, followed by `!` if other clients contend for it, `+` if stable and `-` if not. */
+function factsOf(key: string): KeyFacts & { key: string } {
+  return {
+    key,
+    access: key.replace(/\W/g, "") as KeyFacts["access"],
+    isRemote: key.includes("!"),
+    isStable: key.includes("+") ? true : key.includes("-") ? false : undefined,
+  };
+}
+
+const NINE_READS = "read! ".repeat(9).trim();
+
+for (
+  const [description, keys, expected, options] of [
+    ["nothing without other clients", "update write read", ""],
+    ["its updates if it is forced", "update write read", "update", { isForced: true }],
+    ["all updates if one key is contended", "update! update write read", "update! update"],
+    ["its updates if only a read is contended", "update read!", "update"],
+    ["a blind write only if that key is contended", "write! write", "write!"],
+    ["all reads if many are contended", `${NINE_READS} read write`, `${NINE_READS} read`],
+    ["the stable keys after two failures", "update+ write+ read+ update!- write-", "update+ write+ read+"],
+    ["no reads near maxKeys", "write+ read+", "write+", { maxKeys: 3 }],
+  ] as const
+) {
+  test(`a retry pre-locks ${description}`, () => {
+    const chosen = chooseLocks(keys.split(" ").map(factsOf), { isForced: false, maxKeys: 100, ...options });
+    assert.equal(chosen.map(({ key }) => key).join(" "), expected);
+  });
+}
+
+for (
+  const [state, flags, expected] of [
+    ["unreserved", "canRetry canLock", "wait"],
+    ["unreserved", "canRetry canLock isRemote", "fail-on-lock"],
+    ["unreserved", "canRetry canLock isRemote mustQueue", "requeue"],
+    ["unreserved", "canRetry mustQueue", "requeue"],
+    ["unreserved", "canRetry isRemote", "wait"],
+    ["unreserved", "canLock isRemote mustQueue", "wait"],
+    ["permitted", "canRetry canLock", "fail-on-lock"],
+    ["permitted", "canRetry canLock mustQueue", "requeue"],
+    ["permitted", "canRetry", "wait"],
+    ["permitted", "canLock", "wait"],
+    ["locked", "canRetry canLock mustQueue", "fail-on-lock"],
+    ["locked", "canLock", "fail-on-lock"],
+    ["released", "canRetry canLock", "fail-on-lock"],
+    ["released", "canLock", "wait"],
+  ] as const
+) {
+  test(`the commit action of a ${state} attempt with ${flags} is ${expected}`, () => {
+    const has = (flag: string): boolean => flags.includes(flag);
+    const facts = { canRetry: has("canRetry"), canLock: has("canLock"), mustQueue: has("mustQueue") };
+    assert.equal(commitActionOf({ ...facts, state, isRemote: has("isRemote") }), expected);
+  });
+}
+
+for (
+  const [key, expected] of [
+    ["update", [true, true]],
+    ["write", [false, false]],
+    ["read", [false, false]],
+    ["update-", [false, false]],
+    ["update+", [true, true]],
+    ["write+", [true, true]],
+    ["read+", [false, true]],
+  ] as const
+) {
+  test(`a conflict on another key or on "${key}" marks it as contended: ${expected}`, () => {
+    assert.deepEqual([false, true].map((isConflictKey) => isMarked(factsOf(key), isConflictKey)), expected);
+  });
+}
