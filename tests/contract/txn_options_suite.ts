@@ -202,9 +202,9 @@ export function txnOptionsSuite(backend: Backend): void {
   for (
     const { title, options, expected } of [
       {
-        title: "after three conflicts",
+        title: "never by default",
         options: {},
-        expected: ["optimistic", "optimistic", "optimistic", "pessimistic"],
+        expected: Array.from({ length: 6 }, () => "optimistic"),
       },
       {
         title: "after pessimisticAfter conflicts",
@@ -212,7 +212,7 @@ export function txnOptionsSuite(backend: Backend): void {
         expected: ["optimistic", "optimistic", "pessimistic"],
       },
       {
-        title: "unless the mode is explicitly optimistic",
+        title: "never if the mode is explicitly optimistic",
         options: { mode: "optimistic" },
         expected: Array.from({ length: 6 }, () => "optimistic"),
       },

@@ -57,7 +57,7 @@ export class SimClient {
     this.#crash = crash;
   }
 
-  static async open(cluster: Playground, options: ConnectOptions): Promise<SimClient> {
+  static async open(cluster: Playground | readonly string[], options: ConnectOptions): Promise<SimClient> {
     const state = { isCrashed: false };
     const neverSettles = new Promise<never>(() => {});
     const client = await connect(cluster, {
