@@ -171,7 +171,7 @@ export async function deleteRangeDirectly(client: Client, prefix: string): Promi
     .run();
 }
 
-/** Copies as the off-site recipe does: adds and overwrites files, and deletes none. */
+/** Copies as the off-site recipe does: adds files, overwrites the mutable ones, and deletes none. */
 export async function upload(
   directory: string,
   offsite: string,
@@ -180,7 +180,8 @@ export async function upload(
   await mkdir(offsite, { recursive: true });
   for (const name of (await readdir(directory)).sort()) {
     if (name.startsWith(".") || !isCopied(name)) continue;
-    await cp(join(directory, name), join(offsite, name), { recursive: true });
+    const force = /^(?:tail|manifest\.json)/.test(name);
+    await cp(join(directory, name), join(offsite, name), { recursive: true, force });
   }
 }
 
