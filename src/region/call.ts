@@ -411,7 +411,7 @@ export class RegionCall<I, O> {
     // A prober with waiters spaces its attempts evenly, which finds the leader sooner at the same request rate.
     const isPaced = outage.tryProbe(this) && outage.members > 1;
     if (isPaced) {
-      await this.#backOff(backoff ?? "regionScheduling", cause, { target, maxMs: PROBE_INTERVAL_MS });
+      await this.#backOff(backoff ?? "regionScheduling", cause, { target, maxMs: outage.probeIntervalMs });
     } else if (backoff !== undefined) await this.#backOff(backoff, cause, { target });
     else this.#emitRetry(reason, target);
     const backedOff = isPaced || backoff !== undefined;

@@ -38,6 +38,14 @@ export class Outage {
     this.#clock = clock;
   }
 
+  /** The longest pause between probes. Shorter for many waiters, which would poll densely on their own. */
+  get probeIntervalMs(): number {
+    return Math.max(
+      MIN_PROBE_INTERVAL_MS,
+      Math.min(PROBE_INTERVAL_MS, Math.ceil(PROBE_PERIOD_PER_CALL_MS / this.members)),
+    );
+  }
+
   /** Returns whether a request that has just failed should retry, and gives it the role if that is free. */
   tryProbe(call: object): boolean {
     if (this.isOver) return true;
@@ -199,6 +207,9 @@ export class Outages {
 
 /** The longest pause between shared probes: half of the longest backoff of a request that retries alone. */
 export const PROBE_INTERVAL_MS = 250;
+const MIN_PROBE_INTERVAL_MS = 10;
+/** Longer than an election, so that the probes add less than one request for each waiter. */
+const PROBE_PERIOD_PER_CALL_MS = 25_000;
 const STALLED_PROBE_MS = 400;
 const MAX_WATCH_MS = 4_000;
 const MAX_POLLED_REGIONS = 1_024;

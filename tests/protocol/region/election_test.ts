@@ -65,6 +65,18 @@ for (const [condition, fail] of Object.entries(FAILURES)) {
   });
 }
 
+test("1,000 waiting calls find the new leader sooner, at no more requests each", () =>
+  withRegions(1, async (fixture) => {
+    const { cluster, clock, sleep } = fixture;
+    await cluster.dropLeader("");
+    const reads = read(fixture, 1_000);
+    await sleep(ELECTION_MS + 110);
+    await elect(cluster, 2n);
+    const electedAt = clock.now();
+    assert.ok(Math.min(...await reads) - electedAt <= 30);
+    assert.ok(cluster.calls.get("RawGet") + lookups(cluster) <= 3_000);
+  }));
+
 test("the success of a new call wakes the waiting calls at once", () =>
   withRegions(1, async (fixture) => {
     const { cluster, clock, sleep } = fixture;
