@@ -126,6 +126,7 @@ const EXPECTED_KINDS: ReadonlySet<string> = new Set([
   "connection",
   "region-unavailable",
   "server-busy",
+  "overloaded",
 ]);
 
 function textOf(value: Uint8Array | undefined): string | undefined {

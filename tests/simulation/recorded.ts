@@ -29,6 +29,7 @@ const FAILURE_KINDS = [
   "connection",
   "region-unavailable",
   "server-busy",
+  "overloaded",
   "key-exists",
   "snapshot-too-old",
 ] as const;

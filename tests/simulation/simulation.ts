@@ -25,7 +25,10 @@ export interface SimulationOptions {
   readonly clientsCrash?: boolean | undefined;
   /** `"both"` requires API V2. @default {"txn"} */
   readonly mode?: DataMode | undefined;
-  readonly cluster?: Pick<PlaygroundOptions, "stores" | "pdMembers" | "apiVersion" | "scatterRegions">;
+  readonly cluster?: Pick<
+    PlaygroundOptions,
+    "stores" | "pdMembers" | "apiVersion" | "scatterRegions" | "storeCapacity" | "pdCapacity" | "tsoStepMs"
+  >;
   /** The timeout in virtual time. */
   readonly timeoutMs?: number | undefined;
   /** Draws the wall clock skew of each new client. */

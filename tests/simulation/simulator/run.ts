@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs a scenario. Safety: every result under faults must be correct. Liveness: once the faults stop,
-// in-flight calls must finish promptly and new calls must succeed.
+// in-flight calls must finish promptly and new calls must succeed. A cluster with a capacity must also keep
+// its goodput under overload, and recover from it.
 
 import assert from "node:assert/strict";
 import { TikvError } from "../../../src/errors.ts";
@@ -15,6 +16,7 @@ import { type RecordedTxn, resolveOutcomes, runCall, runSnapshot, runTxn } from 
 import { SimClient, simulate, type Simulation } from "../simulation.ts";
 import { OutcomeStats, randomOptions, randomReplicaRead, sample } from "../workers.ts";
 import { runMaintenance } from "./maintenance.ts";
+import { Overload, storeCapacityOf } from "./overload.ts";
 import type { Feature, Scenario } from "./scenario.ts";
 import { serverFaults } from "./server_faults.ts";
 import { Trace } from "./trace.ts";
@@ -51,6 +53,8 @@ export async function runScenario(
 
 async function runOnce(scenario: Scenario): Promise<ScenarioResult> {
   const { seed, data, apiVersion, stores, clients, skewMs, faults } = scenario;
+  const storeCapacity = storeCapacityOf(scenario);
+  const pdCapacity = storeCapacity && { serviceMs: scenario.pdServiceMs };
   const trace = new Trace();
   const sent = new Map<string, number>();
   let run: Run | undefined;
@@ -63,7 +67,15 @@ async function runOnce(scenario: Scenario): Promise<ScenarioResult> {
     hasCorruptResponses: faults.includes("corrupt-responses"),
     interceptors: [trace.interceptor, countWrites(sent)],
     skewMs: (sim) => Math.round(skewMs * (2 * sim.random.next() - 1)),
-    cluster: { stores, pdMembers: 3, apiVersion, scatterRegions: true },
+    cluster: {
+      stores,
+      pdMembers: 3,
+      apiVersion,
+      scatterRegions: true,
+      storeCapacity,
+      pdCapacity,
+      tsoStepMs: scenario.tsoStepMs,
+    },
   }, async (sim) => {
     const startMs = sim.clock.now();
     const currentRun = run = new Run(sim, scenario, sent);
@@ -91,6 +103,7 @@ class Run {
   readonly #steps: readonly StepFeature[];
   readonly #background: Promise<unknown>[] = [];
   readonly #state = { isStopped: false };
+  readonly #overload: Overload | undefined;
   #stableClient: SimClient | undefined;
   #follower: Follower | undefined;
   #healedAt = Infinity;
@@ -101,6 +114,7 @@ class Run {
     this.#scenario = scenario;
     this.#sent = sent;
     this.#steps = scenario.features.filter(isStep);
+    this.#overload = scenario.serviceMs === 0 ? undefined : new Overload(sim, scenario);
   }
 
   /** Faults stop when the first worker finishes, while the others are still mid-operation. */
@@ -115,7 +129,7 @@ class Run {
     }
     const nemesis = new Nemesis(sim, {
       clientsCrash: true,
-      extraFaults: serverFaults(sim),
+      extraFaults: [...serverFaults(sim), ...this.#overload?.faults() ?? []],
       enabledFaults: new Set(faults),
       meanMs,
     });
@@ -167,6 +181,7 @@ class Run {
       await this.#follower.waitForTs(ts);
     }
     await Promise.all(this.#background);
+    await this.#overload?.check();
     if (features.includes("garbage-collection")) {
       await client.client.gc({ keepMs: 0 });
       for await (const lock of client.client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);

@@ -4,6 +4,7 @@
 import { SeededRandom } from "../../../src/testing/mod.ts";
 import { FAULTS } from "../nemesis.ts";
 import type { DataMode } from "../simulation.ts";
+import { OVERLOAD_FAULTS } from "./overload.ts";
 import { SERVER_FAULTS } from "./server_faults.ts";
 
 /** The workloads that a scenario can enable. */
@@ -42,6 +43,15 @@ export interface Scenario {
   readonly meanMs: number;
   /** Rounds of GC, pipelined transactions, flashback and feeds together, after the workers are done. */
   readonly maintenanceRounds: number;
+  /** The service time of a request on a store; 0 for a cluster without a capacity. */
+  readonly serviceMs: number;
+  /** Workers per store. */
+  readonly concurrency: number;
+  /** The service time of a request on PD, if the stores have a capacity. */
+  readonly pdServiceMs: number;
+  /** The multiple of a store's capacity that is offered after the faults. */
+  readonly overload: number;
+  readonly tsoStepMs: number;
 }
 
 export function generateScenario(seed: number): Scenario {
@@ -59,7 +69,7 @@ export function generateScenario(seed: number): Scenario {
       "raw",
     ];
   const drawn = randomSubset(FEATURES, 2);
-  return {
+  const scenario = {
     seed,
     data,
     apiVersion: data === "both" ? "v2" : random.pick(["v1", "v1", "v2"] as const),
@@ -76,6 +86,19 @@ export function generateScenario(seed: number): Scenario {
     faults: randomSubset([...FAULTS, ...SERVER_FAULTS], 2),
     meanMs: random.pick([15, 50, 150, 400]),
     maintenanceRounds: data !== "raw" && random.int(12) === 0 ? 2 : 0,
+  };
+  const hasCapacity = random.int(6) === 0;
+  const concurrency = random.pick([1, 2, 4]);
+  return {
+    ...scenario,
+    faults: hasCapacity
+      ? [...scenario.faults, "burst", ...randomSubset(OVERLOAD_FAULTS.slice(1), 2)]
+      : scenario.faults,
+    serviceMs: hasCapacity ? concurrency * random.pick([5, 10]) : 0,
+    concurrency,
+    pdServiceMs: random.pick([0, 0.1, 0.5]),
+    overload: random.pick([1.5, 2, 4]),
+    tsoStepMs: random.pick([1, 50]),
   };
 }
 
@@ -132,6 +155,7 @@ function shrinkCandidates(scenario: Scenario): Partial<Scenario>[] {
     changes.push({ faults: faults.slice(half) }, { faults: faults.slice(0, half) });
   }
   if (scenario.maintenanceRounds > 0) changes.push({ maintenanceRounds: scenario.maintenanceRounds - 1 });
+  if (scenario.serviceMs > 0) changes.push({ serviceMs: 0 });
   if (steps > 1) changes.push({ steps: Math.floor(steps / 2) });
   if (workers > 1) changes.push({ workers: Math.floor(workers / 2) });
   for (const name of faults) changes.push({ faults: faults.filter((other) => other !== name) });

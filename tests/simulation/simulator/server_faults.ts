@@ -116,7 +116,7 @@ interface TimedFault {
 }
 
 /** Allows one active fault of this kind at a time, so that most of the cluster stays available. */
-function exclusiveFault(
+export function exclusiveFault(
   sim: Simulation,
   { name, weight, make }: Pick<FaultKind, "name" | "weight"> & { readonly make: () => TimedFault },
 ): FaultKind {
