@@ -222,8 +222,8 @@ export class History {
   }
 
   /**
-   * A transaction that begins after a commit returned must see it, and a later commit must be ordered after
-   * it.
+   * A transaction that begins after a commit returned must see it, and a later commit must not be ordered
+   * before it. The two may tie: 1PC and async commit use max_ts + 1, which PD can allocate next for a 2PC.
    */
   #checkRealTime(): void {
     const { committed } = this;
@@ -240,7 +240,7 @@ export class History {
         const { commitTs: next, commitCalledAt } = after;
         if (after.isCausal || next === undefined || commitCalledAt === undefined) continue;
         if (commitCalledAt > commitResolvedAt && after.writes.size > 0) {
-          assert.ok(next > commitTs, `${nameOf(after)} is ordered before ${nameOf(before)}`);
+          assert.ok(next >= commitTs, `${nameOf(after)} is ordered before ${nameOf(before)}`);
         }
       }
     }
