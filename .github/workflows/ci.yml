@@ -53,5 +53,3 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup-tiup
       - run: npx --yes deno@2.9.6 task cluster test --version v8.5.7
-        env:
-          TIKV_SERVER_PROFILE: v8.5

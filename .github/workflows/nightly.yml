@@ -26,7 +26,7 @@ jobs:
       - uses: ./.github/actions/setup-tiup
       - run: npx --yes deno@2.9.6 task cluster smoke --api-version ${{ matrix.api-version }} --mode ${{ matrix.mode }}
   tikv:
-    # Everything that pull requests run on the LTS release, on the nightly build.
+    # The long version of what pull requests run on the LTS release, on the nightly build.
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -34,7 +34,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup-tiup
-      - run: npx --yes deno@2.9.6 task cluster test
+      - run: npx --yes deno@2.9.6 task cluster test --long
+      - run: npx --yes deno@2.9.6 task cluster upgrade --from v8.5.7
   gate:
     # The gate without sharding between the runtimes.
     runs-on: ubuntu-24.04

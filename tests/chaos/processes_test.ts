@@ -6,70 +6,33 @@
 import assert from "node:assert/strict";
 import { env } from "node:process";
 import { test } from "node:test";
-import { type Client, codec, connect } from "../../mod.ts";
+import { connect } from "../../mod.ts";
 import { goBinaries } from "../../tools/cluster/binaries.ts";
-import { poll } from "../../tools/cluster/poll.ts";
 import { type LocalCluster, withCluster } from "../../tools/cluster/local_cluster.ts";
 import { RUNTIMES } from "../../tools/gate/suite.ts";
-import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, INITIAL_BALANCE, TIMEOUT_MS, TOTAL } from "./report.ts";
-import { Worker } from "./worker.ts";
+import { ACCOUNTS_PREFIX, TIMEOUT_MS, TOTAL } from "./report.ts";
+import { openAccounts, totalBalance, waitForCalls, Worker } from "./worker.ts";
 import type { Server } from "../../tools/cluster/server.ts";
 
-const { binaries = await goBinaries(), apiVersion = "v2" } = JSON.parse(env["TIKV_CHAOS_SPEC"] || "{}");
-/** API V1 cannot mix raw and transactional keys. */
-const KINDS = apiVersion === "v2" ? ["raw read", "raw write", "transaction"] : ["transaction"];
-
-/** Waits until each worker has started and completed a call of each kind. */
-async function waitForCalls(
-  workers: readonly Worker[],
-  expectation: "return" | "succeed",
-  phase: string,
-): Promise<void> {
-  const startTime = Date.now();
-  const isMatch = ({ startedAt, outcome }: CallRecord) =>
-    startedAt > startTime && (expectation === "return" || outcome === "ok");
-  for (const worker of workers) {
-    for (const kind of KINDS) {
-      await poll(`${kind}s ${expectation} in ${worker.name} ${phase}`, () => {
-        worker.assertRunning();
-        return worker.calls.some((call) => call.kind === kind && isMatch(call));
-      });
-    }
-  }
-  console.log(`calls ${expectation} ${phase}: ${Date.now() - startTime} ms`);
-}
+const { binaries = await goBinaries(), apiVersion = "v2", isLong = false } = JSON.parse(
+  env["TIKV_CHAOS_SPEC"] || "{}",
+);
 
 /**
  * Fails if a write was undetermined although it neither timed out nor overlapped a fault that can lose
  * responses.
  */
 function checkOutcomes(
-  { name, calls }: Worker,
+  worker: Worker,
   responseLossPeriods: readonly { from: number; to: number }[],
 ): void {
-  const byOutcome = Map.groupBy(calls, ({ outcome }) => outcome);
-  console.log(name, [...byOutcome].map(([outcome, { length }]) => `${outcome}: ${length}`).join(", "));
+  console.log(worker.summary());
   // Timers may fire slightly early.
-  const unexpected = (byOutcome.get("undetermined") ?? []).filter(({ startedAt, ms }) =>
-    ms < TIMEOUT_MS - 20 &&
+  const unexpected = worker.calls.filter(({ outcome, startedAt, ms }) =>
+    outcome === "undetermined" && ms < TIMEOUT_MS - 20 &&
     !responseLossPeriods.some(({ from, to }) => startedAt < to && startedAt + ms > from)
   );
-  assert.deepEqual(unexpected, [], `${name}: undetermined although no response was lost`);
-}
-
-async function openAccounts(client: Client): Promise<void> {
-  await client.transaction((txn) => {
-    const accounts = txn.sub(ACCOUNTS_PREFIX, { key: codec.utf8, value: codec.int64 });
-    for (const key of ACCOUNTS) accounts.put(key, INITIAL_BALANCE);
-  });
-}
-
-async function totalBalance(client: Client): Promise<bigint> {
-  return await client.transaction(async (txn) => {
-    const accounts = txn.sub(ACCOUNTS_PREFIX, { key: codec.utf8, value: codec.int64 });
-    const balances = await accounts.batchGet(ACCOUNTS);
-    return ACCOUNTS.reduce((total, key) => total + (balances.get(key) ?? 0n), 0n);
-  });
+  assert.deepEqual(unexpected, [], `${worker.name}: undetermined although no response was lost`);
 }
 
 const skip = binaries === undefined && "Go is not installed";
@@ -95,16 +58,23 @@ test(
         Promise.all(RUNTIMES.map((name, i) => Worker.start(name, cluster, seed + i)));
       const [workers, victims] = [await start(1), await start(11)];
       try {
-        await waitForCalls([...workers, ...victims], "succeed", "at the start");
+        await waitForCalls([...workers, ...victims], {
+          expectation: "succeed",
+          phase: "at the start",
+          apiVersion,
+        });
         // Killed clients leave locks for the others to resolve.
         await Promise.all(victims.map((victim) => victim.kill()));
         const responseLossPeriods = [];
         for (const fault of faultsFor(cluster)) {
           const from = Date.now();
           // The fault lasts until calls return, so a call that ignored its timeout would fail the test.
-          await withFault(fault, () => waitForCalls(workers, "return", `while ${fault.name}`));
+          await withFault(
+            fault,
+            () => waitForCalls(workers, { expectation: "return", phase: `while ${fault.name}`, apiVersion }),
+          );
           await cluster.ready();
-          await waitForCalls(workers, "succeed", `after ${fault.name}`);
+          await waitForCalls(workers, { expectation: "succeed", phase: `after ${fault.name}`, apiVersion });
           if (fault.losesResponses) responseLossPeriods.push({ from, to: Date.now() });
         }
         await Promise.all(workers.map((worker) => worker.finish()));
@@ -141,9 +111,12 @@ function faultsFor(cluster: LocalCluster): Fault[] {
   const storeFault = (name: string, signal: Fault["signal"], stores: readonly Server[]): Fault => (
     { name, signal, victims: () => stores, losesResponses: true }
   );
+  const kills = cluster.stores.map((store, i) => storeFault(`store ${i} is killed`, "SIGKILL", [store]));
+  const shutdowns = cluster.stores.map((store, i) =>
+    storeFault(`store ${i} shuts down gracefully`, "SIGTERM", [store])
+  );
   const restarts = [
-    ...cluster.stores.map((store, i) => storeFault(`store ${i} is killed`, "SIGKILL", [store])),
-    ...cluster.stores.map((store, i) => storeFault(`store ${i} shuts down gracefully`, "SIGTERM", [store])),
+    ...isLong ? [...kills, ...shutdowns] : [...kills.slice(0, 1), ...shutdowns.slice(1, 2)],
     storeFault("all stores are killed", "SIGKILL", cluster.stores),
   ];
   return [

@@ -18,12 +18,15 @@ import { restartStores } from "../contract/cluster_control.ts";
 import { until } from "../helpers/until.ts";
 
 const go = await goProgram("bench/go");
-const options = go.state === "absent" ? { skip: go.reason } : {};
 const cluster = env.TIKV_CLUSTER_DIR ? new LocalCluster(env.TIKV_CLUSTER_DIR) : undefined;
 const KEYS = ["a", "b", "c", "d", "w", "x", "y", "z"];
 const CALLS = cluster === undefined ? 60 : Number(env.TIKV_TRANSACTIONS ?? 600);
 
-test("no update is lost when this client and client-go increment the same hot keys", options, async () => {
+if (go.state === "absent") {
+  test("client-go takes part in the hot-key workload", { skip: go.reason }, () => {});
+}
+
+test("no update is lost when this client and client-go increment the same hot keys", async () => {
   await using playground = cluster ? undefined : await Playground.start({ dataMode: "txn", ports: {} });
   const addresses = cluster?.pdAddresses ?? playground?.pdAddresses ?? [];
   const open = (): Promise<Client> => connect(addresses, { dataMode: "txn", timeoutMs: 120_000 });
@@ -59,7 +62,7 @@ test("no update is lost when this client and client-go increment the same hot ke
     }
   };
   const runGoWorkload = async (mode: string): Promise<void> => {
-    assert.ok(go.state === "built");
+    if (go.state === "absent") return;
     const goProcess = promisify(execFile)(go.path, ["contention"]);
     const plans = Array.from({ length: CALLS / 6 }, nextPlan);
     goProcess.child.stdin?.end(JSON.stringify({ pd: addresses[0], prefix, mode, callers: 3, plans }));
@@ -100,5 +103,5 @@ test("no update is lost when this client and client-go increment the same hot ke
   console.log(`hot keys: ${commits.size} commits, ${JSON.stringify(counts)}`);
   const acknowledgedCommits = counts.committed + counts.byGo;
   assert.ok(commits.size >= acknowledgedCommits && commits.size <= acknowledgedCommits + counts.unknown);
-  assert.ok(counts.lockedAhead > 0 && counts.byGo > 0);
+  assert.ok(counts.lockedAhead > 0 && (counts.byGo > 0 || go.state === "absent"));
 });

@@ -34,11 +34,15 @@ class CheckerResults {
   readonly replayAnomalies: string[] = [];
   readonly elleAnomalies: string[] = [];
 
-  async add(elle: Elle, { anomalies, lists, attempts, committed, preLocked }: CheckResult): Promise<void> {
+  async add(
+    elle: Elle | undefined,
+    { anomalies, lists, attempts, committed, preLocked }: CheckResult,
+  ): Promise<void> {
     this.attempts += attempts;
     this.committed += committed;
     this.preLocked += preLocked;
     this.replayAnomalies.push(...anomalies);
+    if (elle === undefined) return;
     this.elleAnomalies.push(...(await elle.check("mixed workload", lists, "serializable")).anomalies);
   }
 
@@ -48,13 +52,13 @@ class CheckerResults {
 
   assertBothFindAnomalies(): void {
     assert.notDeepEqual(this.replayAnomalies, []);
-    assert.notDeepEqual(this.elleAnomalies, []);
+    if (program.state === "built") assert.notDeepEqual(this.elleAnomalies, []);
   }
 
   toString(): string {
     return `${this.attempts} attempts, ${this.preLocked} locked ahead, ${this.committed} committed, ` +
       `${this.replayAnomalies.length} anomalies by replay, by Elle: ${
-        [...new Set(this.elleAnomalies)].join(", ") || "none"
+        [...new Set(this.elleAnomalies)].join(", ") || (program.state === "built" ? "none" : "not run")
       }`;
   }
 }
@@ -90,7 +94,6 @@ test(
 if (folder) {
   test(
     "serializable transactions have no anomaly while stores are killed and leaders move",
-    options,
     async () => {
       const results = await runOnCluster(new LocalCluster(folder), "serializable", Number(transactions));
       results.assertNone();
@@ -99,8 +102,7 @@ if (folder) {
   );
 
   test(
-    "Elle and the replay checker both find serializability anomalies on a real cluster under snapshot isolation",
-    options,
+    "the checkers find serializability anomalies on a real cluster under snapshot isolation",
     async () => {
       (await runOnCluster(new LocalCluster(folder), "snapshot", 2 * TXNS_PER_ROUND))
         .assertBothFindAnomalies();
@@ -122,7 +124,8 @@ async function runOnCluster(
   assert.ok(split && merge && transferLeader);
   await using client = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
   await using secondClient = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
-  await using elle = new Elle(path);
+  // Without Go, only the replay checks the history. The simulated tests are then reported as skipped.
+  await using elle = program.state === "built" ? new Elle(path) : undefined;
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
   const results = new CheckerResults();
   const faults = { kills: 0, transfers: 0, merges: 0 };

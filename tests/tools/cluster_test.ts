@@ -124,6 +124,17 @@ test("a server is reported as running during exec(), while its command line is e
   assert.ok(server.isStopped);
 });
 
+test("the short cluster test has every kind of step of the long one", async () => {
+  await using bin = await createStubBinaries();
+  const kindsOf = async (...args: string[]): Promise<Set<string>> => {
+    const { text } = await bin.run("test", "--list", ...args);
+    return new Set(text.trim().split("\n").map((name) => name.replace(/^v\w+ /, "")));
+  };
+  const kinds = await kindsOf();
+  assert.ok(kinds.has("chaos"));
+  assert.deepEqual(kinds, await kindsOf("--long"));
+});
+
 test("cluster rejects invalid arguments and a folder without binaries", async () => {
   await using bin = await createStubBinaries();
   for (const args of ["up --api-version v3", "up --stores none", "up --tls-ca ca.pem", "sideways"]) {
@@ -131,4 +142,6 @@ test("cluster rejects invalid arguments and a folder without binaries", async ()
   }
   await rm(join(bin.folder, "tikv-server"));
   assert.match((await bin.run("up")).text, /TIKV_BIN has no tikv-server/);
+  assert.match((await bin.run("upgrade")).text, /upgrade needs --from/);
+  assert.match((await bin.run("upgrade", "--from", "nowhere")).text, /nowhere has no pd-server/);
 });

@@ -15,9 +15,11 @@ export interface Binaries {
   readonly store: string;
 }
 
-/** Returns the binaries in the folder `TIKV_BIN` if that is set, or else installs a release with tiup. */
-export async function tikvBinaries(version: string): Promise<Binaries> {
-  const folder = env["TIKV_BIN"];
+/** Returns the binaries in a folder, by default `TIKV_BIN`. Without one, installs a release with tiup. */
+export async function tikvBinaries(
+  version: string,
+  folder: string = env["TIKV_BIN"] ?? "",
+): Promise<Binaries> {
   const find = (component: string): string | Promise<string> =>
     folder ? inFolder(folder, `${component}-server`) : fromTiup(`${component}:${version}`);
   return { engine: "tikv", pd: await find("pd"), store: await find("tikv") };
@@ -37,7 +39,11 @@ export async function goBinaries(): Promise<Binaries | undefined> {
 
 function inFolder(folder: string, name: string): string {
   const path = resolve(env["INIT_CWD"] ?? ".", folder, name);
-  if (!existsSync(path)) throw new TypeError(`TIKV_BIN has no ${name}: ${path} does not exist`);
+  if (!existsSync(path)) {
+    throw new TypeError(
+      `${folder === env["TIKV_BIN"] ? "TIKV_BIN" : folder} has no ${name}: ${path} does not exist`,
+    );
+  }
   return path;
 }
 

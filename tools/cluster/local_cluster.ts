@@ -1,16 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 // PD and stores as processes on loopback, with all their state in one folder. Works in every runtime.
 
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { Pd } from "../../src/pd/mod.ts";
+import type { Binaries } from "./binaries.ts";
 import { type ClusterSpec, pdConfig, replicasOf, tikvConfig } from "./config.ts";
 import { poll } from "./poll.ts";
 import { freeAddress } from "./ports.ts";
 import { Server } from "./server.ts";
 import { tmpdir } from "node:os";
 import process from "node:process";
+
+/** Holds the `TIKV_SERVER_PROFILE` of a release that needs one. */
+const PROFILE_FILE = "profile";
 
 /** A cluster of local processes. */
 export class LocalCluster {
@@ -40,6 +52,10 @@ export class LocalCluster {
       if (spec.apiVersion === "v2") {
         await cluster.#waitUntil("the default keyspace exists", (pd) => pd.keyspaces.getEnabled("DEFAULT"));
       }
+      const [store] = await cluster.#waitUntil("PD lists the stores", (pd) => pd.stores());
+      if (spec.binaries.engine === "tikv" && store?.version.startsWith("8.5.")) {
+        writeFileSync(join(folder, PROFILE_FILE), "v8.5");
+      }
       return cluster;
     } catch (error) {
       await cluster.destroy();
@@ -66,11 +82,13 @@ export class LocalCluster {
   /** The variables with which tests find the cluster. */
   get environment(): Record<string, string> {
     const { apiVersion, tls, binaries } = this.spec;
+    const profile = join(this.folder, PROFILE_FILE);
     return {
       TIKV_PD_ADDRS: this.pdAddresses.join(","),
       TIKV_API_VERSION: apiVersion,
       TIKV_HAS: "keyspaces,leaders,gc",
       ...binaries.engine === "tikv" ? { TIKV_CLUSTER_DIR: this.folder } : { TIKV_SERVER_PROFILE: "unistore" },
+      ...existsSync(profile) && { TIKV_SERVER_PROFILE: readFileSync(profile, "utf8") },
       ...tls && { TIKV_TLS_CA: tls.ca, TIKV_TLS_CERT: tls.cert, TIKV_TLS_KEY: tls.key },
     };
   }
@@ -95,6 +113,19 @@ export class LocalCluster {
           leader?.id !== undefined && peers.filter(({ role }) => !role).length >= replicasOf(this.spec)
         );
     });
+  }
+
+  /** Shuts a PD member or store down gracefully, restarts it with other binaries, and waits until it serves. */
+  async upgrade(server: Server, binaries: Binaries): Promise<void> {
+    const { launch } = server;
+    const isStore = this.stores.some(({ path }) => path === server.path);
+    await server.stop("SIGTERM");
+    await server.start({ ...launch, program: isStore ? binaries.store : binaries.pd });
+    await this.#waitUntil("every PD member is healthy", async (pd) => {
+      const members = await pd.http("GET", "/pd/api/v1/health") as readonly { readonly health: boolean }[];
+      return members.every(({ health }) => health);
+    });
+    await this.ready();
   }
 
   /** Describes every store panic and every unexpected exit so far. */

@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 import { type Binaries, tikvBinaries } from "./binaries.ts";
 import type { ClusterSpec } from "./config.ts";
 import { LocalCluster } from "./local_cluster.ts";
-import { contractSuite, runOnCluster, tikvSteps } from "../gate/cluster_steps.ts";
+import { contractSuite, runOnCluster, tikvSteps, upgradeStep } from "../gate/cluster_steps.ts";
 import { type Outcome, runSteps, selectSteps, summary } from "../gate/step.ts";
 import { RUNTIMES } from "../gate/suite.ts";
 import { CACHE_DIR, runtimeBinary } from "../runtimes.ts";
@@ -16,10 +16,11 @@ const FOLDER = join(Deno.env.get("TIKV_STATE_DIR") ?? CACHE_DIR, "cluster");
 
 const HELP = `Usage: deno task cluster COMMAND [--version nightly]
 
-  up     start a cluster and print its environment variables
-  down   stop that cluster and delete its data
-  smoke  run the contract suite in Deno, Bun and Node on a temporary cluster
-  test   run all real-TiKV tests on API V1 and V2 with three stores [--only STEP,STEP] [--list]
+  up       start a cluster and print its environment variables
+  down     stop that cluster and delete its data
+  smoke    run the contract suite in Deno, Bun and Node on a temporary cluster
+  test     run every kind of real-TiKV test [--long] [--only STEP,STEP] [--list]
+  upgrade  run a rolling upgrade under load --from FOLDER|RELEASE
 
 Options of up and smoke:
   --api-version v1|v1ttl|v2  --mode raw|txn  --stores 3  --tls-ca FILE --tls-cert FILE --tls-key FILE
@@ -36,6 +37,8 @@ const OPTIONS = {
   "tls-key": { type: "string" },
   "only": { type: "string", default: "" },
   "list": { type: "boolean" },
+  "long": { type: "boolean", default: false },
+  "from": { type: "string" },
 } as const;
 
 type Values = ReturnType<typeof parseArgs<{ options: typeof OPTIONS }>>["values"];
@@ -62,10 +65,10 @@ function report(outcome: Outcome): number {
   return outcome.failed === 0 ? 0 : 1;
 }
 
-async function test({ only, list, version }: Values): Promise<number> {
+async function test({ only, list, long, version }: Values): Promise<number> {
   let found: Promise<Binaries> | undefined;
   const binaries = (): Promise<Binaries> => found ??= tikvBinaries(version);
-  const steps = selectSteps(tikvSteps(binaries), only);
+  const steps = selectSteps(tikvSteps(binaries, { isLong: long }), only);
   if (list) {
     for (const { name } of steps) console.log(name);
     return 0;
@@ -73,6 +76,15 @@ async function test({ only, list, version }: Values): Promise<number> {
   await binaries();
   for (const runtime of RUNTIMES) await runtimeBinary(runtime);
   return report(await runSteps(steps));
+}
+
+async function upgrade({ from, version }: Values): Promise<number> {
+  if (!from) {
+    throw new TypeError("upgrade needs --from: a folder with the old binaries, or a release such as v8.5.7");
+  }
+  const isRelease = /^v\d[^/\\]*$/.test(from);
+  const oldBinaries = await tikvBinaries(from, isRelease ? "" : from);
+  return report(await runSteps([upgradeStep(oldBinaries, await tikvBinaries(version))]));
 }
 
 async function main(): Promise<number> {
@@ -102,6 +114,8 @@ async function main(): Promise<number> {
     }
     case "test":
       return await test(values);
+    case "upgrade":
+      return await upgrade(values);
     default:
       throw new TypeError(HELP);
   }

@@ -65,76 +65,101 @@ export async function runOnCluster(
   });
 }
 
-/** Everything that runs on TiKV, with three stores. The configurations take turns through the runtimes. */
-export function tikvSteps(binaries: () => Promise<Binaries>): Step[] {
-  const contracts = CONFIGURATIONS.map(([apiVersion, mode], index): Step => {
-    const name = `${apiVersion} ${mode}`;
-    const contract = contractSuite(mode, RUNTIMES[index % RUNTIMES.length] ?? "deno");
-    const suites = mode === "txn" ? [contract, adapterSuite()] : [contract];
+/**
+ * Everything that runs on TiKV, longest first. The short run has every kind of check once, mostly on API V2.
+ * The long run repeats each on API V1 and V2, with more rounds.
+ */
+export function tikvSteps(
+  binaries: () => Promise<Binaries>,
+  { isLong }: { readonly isLong: boolean },
+): Step[] {
+  type ApiVersion = ClusterSpec["apiVersion"];
+  const step = (
+    apiVersion: ApiVersion,
+    what: string,
+    { suites, stores = 3 }: { readonly suites: readonly Suite[]; readonly stores?: number },
+  ): Step => {
+    const name = `${apiVersion} ${what}`;
     return {
       name,
       run: async (print) =>
-        runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
+        runOnCluster({ binaries: await binaries(), apiVersion, stores }, { name, suites, print }),
     };
+  };
+  /** `shortEnv` applies only to the short run. */
+  const suite = (name: string, file: string, shortEnv: Suite["env"] = {}): Suite => (
+    { name, runtime: "deno", files: testFiles(file), env: isLong ? {} : shortEnv }
+  );
+  const versions: readonly ApiVersion[] = isLong ? ["v1", "v2"] : ["v2"];
+
+  // The configurations take turns through the runtimes. With one store, the tests that kill stores or move
+  // leaders are omitted.
+  const contracts = CONFIGURATIONS.map(([apiVersion, mode], index): Step => {
+    const isWhole = isLong || apiVersion === "v2";
+    const contract = contractSuite(mode, RUNTIMES[index % RUNTIMES.length] ?? "deno");
+    const suites = mode === "txn" && isWhole ? [contract, adapterSuite()] : [contract];
+    return step(apiVersion, mode, { suites, stores: isWhole ? 3 : 1 });
   });
-  const chaos = ["v1", "v2"].map((apiVersion): Step => {
+  const serializable = versions.map((apiVersion) =>
+    step(apiVersion, "serializable", {
+      // Four rounds include every kind of fault.
+      suites: [suite("Elle and replay", "checkers/serializable_test.ts", { TIKV_TRANSACTIONS: "1000" })],
+    })
+  );
+  // The Go program uses API V1.
+  const hotKeys = step("v1", "hot keys", {
+    suites: [suite("checker", "checkers/contention_test.ts", { TIKV_TRANSACTIONS: "240" })],
+  });
+  const liveData = versions.map((apiVersion) =>
+    step(apiVersion, "live data", {
+      suites: [suite("checkers", "simulation/live_data_cluster_test.ts", { TIKV_ROUNDS: "4" })],
+    })
+  );
+  const chaos = versions.map((apiVersion): Step => {
     const name = `${apiVersion} chaos`;
     return {
       name,
-      load: 2,
       run: async (print) => {
-        const env = { TIKV_CHAOS_SPEC: JSON.stringify({ binaries: await binaries(), apiVersion }) };
+        const env = { TIKV_CHAOS_SPEC: JSON.stringify({ binaries: await binaries(), apiVersion, isLong }) };
         return runSuite({ name, runtime: "deno", files: testFiles("chaos/processes_test.ts"), env }, print);
       },
     };
   });
-  const serializable = (["v1", "v2"] as const).map((apiVersion): Step => {
-    const name = `${apiVersion} serializable`;
-    const suites: Suite[] = [{
-      name: "Elle and replay",
-      runtime: "deno",
-      files: testFiles("checkers/serializable_test.ts"),
-    }];
-    // The Go program uses API V1.
-    if (apiVersion === "v1") {
-      suites.push({ name: "hot keys", runtime: "deno", files: testFiles("checkers/contention_test.ts") });
-    }
-    return {
-      name,
-      run: async (print) =>
-        runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
-    };
-  });
-  const liveData = (["v1", "v2"] as const).map((apiVersion): Step => {
-    const name = `${apiVersion} live data`;
-    const suites: Suite[] = [{
-      name: "checkers",
-      runtime: "deno",
-      files: testFiles("simulation/live_data_cluster_test.ts"),
-    }];
-    return {
-      name,
-      run: async (print) =>
-        runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
-    };
-  });
-  const drills = (["v1", "v2"] as const).map((apiVersion): Step => {
-    const name = `${apiVersion} backup`;
-    // The guide is written for a new cluster with the default API version.
-    const first = apiVersion === "v1" ? "production_guide" : "backup/memory";
-    const files = testFiles(`cli/${first}_test.ts`, "cli/backup/drill_test.ts");
-    const suites: Suite[] = [{ name: "restore drill", runtime: "deno", files }, {
-      // Last, because it restarts the cluster from a copy of its disks.
-      name: "backup accidents",
-      runtime: "deno",
-      files: testFiles("cli/backup/accidents_test.ts"),
-    }];
-    return {
-      name,
-      load: 2,
-      run: async (print) =>
-        runOnCluster({ binaries: await binaries(), apiVersion, stores: 3 }, { name, suites, print }),
-    };
-  });
-  return [...contracts, ...serializable, ...liveData, ...chaos, ...drills];
+  // The guide is written for a new cluster with the default API version.
+  const guide = suite("guide", "cli/production_guide_test.ts");
+  const memory = suite("memory", "cli/backup/memory_test.ts", { TIKV_BACKUP_ROWS: "200" });
+  const drill = suite("restore drill", "cli/backup/drill_test.ts", { TIKV_ROUNDS: "1" });
+  // Last, because it restarts the cluster from a copy of its disks.
+  const accidents = suite("accidents", "cli/backup/accidents_test.ts");
+  const backups = [
+    step(
+      "v1",
+      "backup",
+      isLong ? { suites: [guide, drill, accidents] } : { suites: [guide, accidents], stores: 1 },
+    ),
+    step("v2", "backup", { suites: isLong ? [memory, drill, accidents] : [memory, drill] }),
+  ];
+  const [txnContracts, rawContracts] = [contracts.slice(0, 2).toReversed(), contracts.slice(2)];
+  const steps = [
+    ...txnContracts,
+    ...chaos,
+    ...backups,
+    ...serializable,
+    ...liveData,
+    ...rawContracts,
+    hotKeys,
+  ];
+  // The steps wait for failovers and resolved timestamps much of the time, so three share two cores.
+  return steps.map((one) => ({ ...one, load: 0.9 }));
+}
+
+/** The rolling upgrade drill. */
+export function upgradeStep(from: Binaries, to: Binaries): Step {
+  const name = "rolling upgrade";
+  const env = { TIKV_UPGRADE_SPEC: JSON.stringify({ from, to }) };
+  return {
+    name,
+    run: (print) =>
+      runSuite({ name, runtime: "deno", files: testFiles("chaos/upgrade_test.ts"), env }, print),
+  };
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Restores random timestamps of a backup taken during bank transfers, splits, scheduled GC and crashes. Runs
 // a short version on the playground, and the full one on the TiKV in TIKV_CLUSTER_DIR. TIKV_SEED sets the
-// seed.
+// seed, and TIKV_ROUNDS=1 selects the short version there too.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -24,7 +24,9 @@ import {
 import { temporaryFiles, tikvOk } from "../../helpers/command_line.ts";
 
 const { TIKV_CLUSTER_DIR: FOLDER, TIKV_SEED: SEED = String(Date.now() % 1e6) } = process.env;
-const [ROUNDS, SAMPLES_PER_PHASE] = FOLDER === undefined ? [1, 2] : [2, 5];
+const [ROUNDS, SAMPLES_PER_PHASE] = FOLDER === undefined || process.env["TIKV_ROUNDS"] === "1"
+  ? [1, 2]
+  : [2, 5];
 const ACCOUNTS = 40;
 const TIMEOUT_MS = 120_000;
 
