@@ -171,7 +171,7 @@ test("[RAW-016] compareAndSwap() compares against a value or a missing key, and 
 
 test("[RAW-017] only writes of an atomic view set forCas", async () => {
   const { raw, bodies, bodiesOf } = fakeStore();
-  for (const view of [raw, raw.atomic(), raw.atomic().sub("x/"), raw.atomic().with({ timeoutMs: 5 })]) {
+  for (const view of [raw, raw.atomic(), raw.atomic().sub("x/"), raw.atomic().with({ timeoutMs: 60_000 })]) {
     await view.put("k", "v");
     await view.batchPut([["k", "v"]]);
     await view.delete("k");
