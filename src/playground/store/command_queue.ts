@@ -59,8 +59,6 @@ export function runQueued(
         reject(error);
       }
     };
-    backlog.reads += reads;
-    backlog.writeBytes += writeBytes;
     backlog.queue.add({
       target,
       start: (at) => {
@@ -71,6 +69,8 @@ export function runQueued(
       // The raftstore checks the deadline of a transactional write again before it proposes the write.
       finish: (at) => leave(at >= expiresAt && reads === 0 && !name.startsWith("Raw")),
     });
+    backlog.reads += reads;
+    backlog.writeBytes += writeBytes;
   }).then((response) => {
     if (TIMED.has(name)) {
       const waitMs = reads === 0 ? undefined : startedAt - arrivedAt;
