@@ -268,7 +268,8 @@ export class Lane {
   #hasRoom(permit: Permit, now: number): boolean {
     const { isWrite, timeoutMs, expiresAt, deadline } = permit;
     // Requests that wait for a lock must not block its release.
-    const inFlight = permit.isFinishing ? this.#sent.length : this.#inFlight;
+    const isCalm = now >= this.#window.lateAt + CALM_MS;
+    const inFlight = permit.isFinishing && isCalm ? this.#sent.length : this.#inFlight;
     if (inFlight + 1 > this.#window.size) return false;
     const oldest = this.#sent.first;
     if (this.#inFlight >= MIN_BRAKING_REQUESTS && oldest !== undefined) {

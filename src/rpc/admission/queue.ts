@@ -4,7 +4,8 @@
 // 1. `finishing`: requests that commit, or that release or renew locks. They get at most three of four turns, so
 //    that a wave of cleanup cannot stop all other calls.
 // 2. `started` and `new`, first come first served, with a head start for work that has already sent a request.
-// 3. `backlog`, only when nothing else waits.
+// 3. `backlog`, the latest first: when nothing else waits, and in every fourth turn of new work once the overload
+//    has ended.
 //
 // A burst or a fixed number of callers never reaches the backlog, however long the queue. A store is
 // *overloaded* when its queue keeps growing and is already too long for the callers' timeouts. Serving in order
@@ -63,6 +64,7 @@ export class AdmissionQueue<W extends Queued> {
   readonly #new = new WaiterList<W>();
   readonly #backlog = new WaiterList<W>();
   #finishingStreak = 0;
+  #newStreak = 0;
   #intervalStart = 0;
   /** Requests added and requests sent in this interval, and those of them that started new work. */
   #added = 0;
@@ -98,18 +100,21 @@ export class AdmissionQueue<W extends Queued> {
   /** Returns the waiter whose turn it is. */
   peek(now: number): W | undefined {
     const finishing = this.#finishing.first;
-    if (finishing !== undefined && this.#finishingStreak < MAX_FINISHING_STREAK) return finishing;
+    if (finishing !== undefined && this.#finishingStreak < MAX_STREAK) return finishing;
     const started = this.#started.first;
     const fresh = this.#new.first;
+    const starter = this.#newStreak < MAX_STREAK || this.isOverloaded ? fresh : this.#backlog.last ?? fresh;
     if (started === undefined || fresh === undefined) {
-      return started ?? fresh ?? finishing ?? this.#backlog.first;
+      return started ?? starter ?? finishing ?? this.#backlog.last;
     }
-    return now - fresh.queuedAt > STARTED_ADVANTAGE * (now - started.queuedAt) + PROMPT_MS ? fresh : started;
+    return now - fresh.queuedAt > STARTED_ADVANTAGE * (now - started.queuedAt) + PROMPT_MS ? starter : started;
   }
 
   /** Removes a waiter that is being sent. */
   take(waiter: W): void {
     this.#finishingStreak = waiter.isFinishing ? this.#finishingStreak + 1 : 0;
+    if (waiter.list === this.#new) this.#newStreak++;
+    else if (waiter.list === this.#backlog) this.#newStreak = 0;
     this.#sent++;
     if (!waiter.work.isStarted && !waiter.isFinishing) this.#starts++;
     this.#remove(waiter);
@@ -121,27 +126,25 @@ export class AdmissionQueue<W extends Queued> {
     this.#remove(waiter);
   }
 
-  /** Detects overload and fills the backlog. Returns whether an interval has ended. */
-  update(now: number, latencyMs: number): boolean {
-    const hasEnded = now - this.#intervalStart >= INTERVAL_MS;
-    if (hasEnded) this.#endInterval(now);
+  /** Detects overload and fills the backlog. */
+  update(now: number, latencyMs: number): void {
+    if (now - this.#intervalStart >= INTERVAL_MS) this.#endInterval(now);
     if (this.#hasDropped && this.#growthStreak > 0) this.isOverloaded = true;
-    if (this.isOverloaded && this.#growthStreak > 0) {
+    if (this.isOverloaded) {
       this.#demote(this.#new, now - PROMPT_MS);
-      this.#demote(this.#started, now - Math.max(STARTED_PROMPT_MS, 2 * latencyMs));
+      this.#demote(this.#started, now - Math.max(STARTED_PROMPT_MS, 4 * latencyMs));
     }
-    return hasEnded;
   }
 
   /**
-   * Under sustained overload, returns the last waiter of the backlog if it would expire even if the load ended
+   * Under sustained overload, returns the oldest waiter of the backlog if it would expire even if the load ended
    * now, or if the backlog is too large.
    */
   hopeless(now: number): W | undefined {
-    const { last, length, bytes } = this.#backlog;
-    if (last === undefined || this.#growthStreak < SUSTAINED_INTERVALS) return undefined;
-    const isTooLate = this.#rate > 0 && now + length / this.#rate > last.expiresAt;
-    return isTooLate || bytes > MAX_BACKLOG_BYTES ? last : undefined;
+    const { first, length, bytes } = this.#backlog;
+    if (first === undefined || this.#growthStreak < SUSTAINED_INTERVALS) return undefined;
+    const isTooLate = this.#rate > 0 && now + length / this.#rate > first.expiresAt;
+    return isTooLate || bytes > MAX_BACKLOG_BYTES ? first : undefined;
   }
 
   #remove(waiter: W): void {
@@ -157,6 +160,7 @@ export class AdmissionQueue<W extends Queued> {
     ) {
       list.remove(waiter);
       this.#backlog.push(waiter);
+      this.#quietStreak = 0;
     }
   }
 
@@ -182,12 +186,12 @@ export class AdmissionQueue<W extends Queued> {
   }
 }
 
-const MAX_FINISHING_STREAK = 3;
+const MAX_STREAK = 3;
 /** The head start of started work, and how long new work waits in order while the store is overloaded. */
 const PROMPT_MS = 100;
 /** New work waits this many times as long as started work, but no longer: a long scan must not starve it. */
 const STARTED_ADVANTAGE = 3;
-const STARTED_PROMPT_MS = 500;
+const STARTED_PROMPT_MS = 1_000;
 /** The default `attemptTimeoutMs`: a store's own queue could not be longer without timeouts. */
 const MAX_ORDERED_WAIT_MS = 5_000;
 
@@ -196,7 +200,7 @@ const INTERVAL_MS = 500;
 const GROWTH_RATIO = 1.05;
 /** Longer than it takes to start a large burst of calls. */
 const SUSTAINED_INTERVALS = 6;
-/** Intervals without growth that end an overload. */
+/** Intervals without growth or demotion that end an overload. */
 const QUIET_INTERVALS = 4;
 const RATE_DECAY = 0.9;
 const MAX_BACKLOG_BYTES = 64 * 1024 * 1024;

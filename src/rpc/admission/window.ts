@@ -105,7 +105,8 @@ export class CongestionWindow {
     if (now - this.#shrunkAt > RELAX_AFTER_MS) this.size = Infinity;
   }
 
-  #shrink({ inFlight, latencyMs, outcome }: Sample, latency: Latency, ratio: number): void {
+  #shrink(sample: Sample, latency: Latency, ratio: number): void {
+    const { inFlight, latencyMs, outcome } = sample;
     const before = this.size;
     this.size = Math.max(MIN_WINDOW, Math.min(before, inFlight) * ratio);
     this.#reads.lateCount = this.#writes.lateCount = 0;
@@ -117,8 +118,8 @@ export class CongestionWindow {
     else if (descent === undefined || change < SHRINK_RATIO || change > 1 / SHRINK_RATIO) {
       const size = Math.min(before, Math.max(descent?.size ?? 0, inFlight, MIN_WINDOW));
       this.#descent = { size, latencyMs: Math.max(latency.meanMs, latencyMs * SHRINK_RATIO), steps: 0 };
-    } else if (++descent.steps >= FLAT_STEPS) {
-      latency.extraMs = latency.meanMs - latency.minMs;
+    } else if (++descent.steps >= (this.size < descent.size / 2 ? FLAT_STEPS : MAX_FLAT_STEPS)) {
+      latency.extraMs = Math.max(0, latency.meanMs / SHRINK_RATIO - latency.minMs - toleratedDelayMs(sample));
       latency.load = 0;
       this.size = descent.size;
       this.#descent = undefined;
@@ -148,6 +149,8 @@ const SHRINK_RATIO = 0.8;
 const BUSY_RATIO = 0.5;
 /** Decreases without an effect, after which the latency becomes the base. */
 const FLAT_STEPS = 3;
+/** The same for a window that was too small to halve. */
+const MAX_FLAT_STEPS = 12;
 const EXTRA_DECAY = 0.9;
 /** Below this load, the window doubles in each round trip. */
 const IDLE_LOAD = 0.4;
