@@ -5,6 +5,8 @@
 import type { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { runDetached } from "../async/context.ts";
+import { CallLimit } from "../async/operation/call_limit.ts";
+import { LagMeter } from "../async/time/lag_meter.ts";
 import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Canceler } from "../async/sync/canceler.ts";
 import { BurstLimiter } from "../async/time/time_slice.ts";
@@ -104,15 +106,19 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const { transport, idleDetector, close } = await openTransport(settings, isTls, options.transport);
   const { observe, environment: { clock } } = settings;
   const warn = createOverloadWarning(clock, observe);
-  const running = new InFlightCalls(idleDetector, {
+  const lag = new LagMeter(clock);
+  const calls = new CallLimit({
+    clock,
+    lag,
     maxPendingCalls: settings.maxPendingCalls,
     onRejected: (error) => {
       observe({ type: "call-rejected" });
       warn(error);
     },
   });
+  const running = new InFlightCalls(idleDetector, calls);
   const observer = observe === noopObserver ? undefined : observe;
-  const admission = new Admission({ clock, observer, calls: running, onRejected: warn });
+  const admission = new Admission({ clock, lag, observer, calls, onRejected: warn });
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);

@@ -111,7 +111,7 @@ export type ClientEvent =
     readonly rejected: number;
   }
   | {
-    /** A call was rejected with `overloaded` because of `maxPendingCalls`. */
+    /** A call was rejected with `overloaded` because of `maxPendingCalls` or a saturated event loop. */
     readonly type: "call-rejected";
   }
   | {

@@ -156,7 +156,7 @@ export class PublicCall {
   }
 
   leave(): void {
-    if (this.#isInFlight) leave(this.#client);
+    if (this.#isInFlight) leave(this.#client, this.#error);
   }
 
   /** Emits `call`, and `slow-call` if it applies. */
@@ -179,7 +179,7 @@ export class PublicCall {
   }
 }
 
-/** Counts a call as in flight until `running.leave()`. Returns a promise if the burst limiter delays it. */
+/** Counts a call as in flight until `leave()`. Returns a promise if the burst limiter delays it. */
 export function admit(client: CallEnvironment, name: string): Promise<void> | undefined {
   enter(client, name);
   return client.limiter?.enter();
@@ -187,12 +187,16 @@ export function admit(client: CallEnvironment, name: string): Promise<void> | un
 
 function enter(client: CallEnvironment, name: string): void {
   const { running, isAdmitted } = client;
-  if (isAdmitted !== true) running?.assertOpen(name);
-  running?.enter(isNested(client));
+  if (isAdmitted === true) running?.assertInScope();
+  else running?.assertOpen(name);
+  if (!isNested(client)) running?.limit?.enter();
+  running?.enter();
 }
 
-function leave(client: CallEnvironment): void {
-  client.running?.leave(isNested(client));
+/** Ends a call that was admitted, with the kind of its error. */
+export function leave(client: CallEnvironment, error?: ErrorKind | "other"): void {
+  if (!isNested(client)) client.running?.limit?.leave(error);
+  client.running?.leave();
 }
 
 function isNested({ work, isInternal }: CallEnvironment): boolean {
@@ -229,7 +233,7 @@ export function begin(
     tracing,
     lockBackoffMs,
     work: client.work ?? work,
-    calls: client.running,
+    calls: client.running?.limit,
   });
 }
 
@@ -242,11 +246,13 @@ export async function runCompound<S extends CallEnvironment, T>(
   name: string,
   work: (session: S) => Promise<T>,
 ): Promise<T> {
-  enter(session, name);
+  // Its operations count toward `maxPendingCalls`.
+  session.running?.assertOpen(name);
+  session.running?.enter();
   try {
     return await work(admittedSession(session));
   } finally {
-    leave(session);
+    session.running?.leave();
   }
 }
 

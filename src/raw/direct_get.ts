@@ -7,10 +7,11 @@ import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { EntryCodec, KeyIn, ValueOut } from "../codec/coding.ts";
 import { checkCallOptions } from "../config/checks.ts";
+import { type ErrorKind, kindOf } from "../errors.ts";
 import { noopObserver } from "../observe/events.ts";
 import { sendToKey, type Session } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
-import { admit, begin, spanFor } from "../observe/lifecycle.ts";
+import { admit, begin, leave, spanFor } from "../observe/lifecycle.ts";
 import { RegionSender, STALE, type Stale } from "../region/send.ts";
 import type { RawGetResponse } from "../rpc/commands/bodies.ts";
 import type { CallOptions } from "../types.ts";
@@ -38,6 +39,7 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
   checkCallOptions(options);
   assertKeySize(session.settings, key);
   let value: Uint8Array | undefined;
+  let errorKind: ErrorKind | "other" | undefined;
   const permit = admit(session, OPERATION_NAME);
   try {
     if (permit !== undefined) await permit;
@@ -62,10 +64,11 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
       }
       value = valueOf(response === STALE ? await sendToKey(routing, key, { request, operation }) : response);
     } catch (error) {
+      errorKind = kindOf(error);
       throw withCallerFrames(operation.fail(error));
     }
   } finally {
-    session.running?.leave();
+    leave(session, errorKind);
   }
   return value === undefined ? undefined : codec.decodeValueOf(value, inputKey);
 }

@@ -53,10 +53,10 @@ export function countOutcomes(records: readonly CallRecord[]): Record<string, nu
   return counts;
 }
 
-/** The seconds after `from` until every new call succeeds within two seconds. */
+/** The seconds after `from` until every new call succeeds within five seconds, a quarter of the default timeout. */
 export function recoverySeconds(records: readonly CallRecord[], from: number): number {
   const last = records.findLast(({ outcome, startedAt, endedAt }) =>
-    outcome !== "ok" || endedAt - startedAt > 2_000
+    outcome !== "ok" || endedAt - startedAt > 5_000
   );
   return Math.max(0, (last?.startedAt ?? 0) / 1_000 - from);
 }

@@ -10,7 +10,7 @@ import { type CallStep, LatencyBreakdown, type RequestTimings } from "./latency_
 import { markForCallerFrames } from "./caller_frames.ts";
 import type { Environment } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
-import type { InFlightCalls } from "./in_flight_calls.ts";
+import type { CallLimit } from "./call_limit.ts";
 import type { Tracing } from "./tracing.ts";
 import { Work } from "./work.ts";
 
@@ -36,7 +36,7 @@ export interface OperationOptions {
   /** The scan or transaction that the call belongs to. */
   readonly work?: Work | undefined;
   /** The client's pending calls, which limit how many may wait for a retry. */
-  readonly calls?: Pick<InFlightCalls, "assertMayWait"> | undefined;
+  readonly calls?: CallLimit | undefined;
 }
 
 export interface ForkOptions {

@@ -41,8 +41,8 @@ export function admissionMetrics(createInstrument: InstrumentFactory): (event: C
   });
   const rejectedCalls = createInstrument({
     kind: "counter",
-    name: "pending_calls_rejected_total",
-    help: "Calls rejected because of maxPendingCalls.",
+    name: "admission_rejected_calls_total",
+    help: "Calls rejected because of maxPendingCalls or a saturated event loop.",
     labels: [],
     otel: "tikv.client.calls.rejected",
     unit: "{call}",

@@ -7,15 +7,16 @@
 // (`queue.ts`). Writes share a lane with the reads of transactions, so that no more transactions start than can
 // commit. Other reads have their own, and continue when the store's writes stall.
 //
+// `async/operation/call_limit.ts` bounds the memory and CPU time of the calls that wait.
+//
 // Invariants:
 // - A place in the window is held by one request, never by a call or a callback, so nested calls cannot deadlock.
 // - A place that may be held by something other than the store's load (a lock wait, an interceptor, a
 //   reservation) expires.
 // - A request that fails in the queue was not sent: its error has `isMaybeExecuted` false.
-// - A lane that has seen no congestion delays nothing but a very large burst of writes.
+// - A lane that has seen no congestion delays nothing but a very large burst.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { LagMeter } from "../../async/time/lag_meter.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { Lane, type LaneDeps, Permit } from "./lane.ts";
@@ -32,8 +33,8 @@ export class Admission {
   readonly #deps: LaneDeps;
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
-  constructor(options: Omit<LaneDeps, "lag">) {
-    this.#deps = { ...options, lag: new LagMeter(options.clock) };
+  constructor(deps: LaneDeps) {
+    this.#deps = deps;
   }
 
   /** Creates the permit of a request, which must then be acquired or awaited. */
@@ -60,7 +61,7 @@ export class Admission {
     const { work, deadline } = operation;
     deadline.throwIfExpired("wait for the store");
     const request = { command: COMMANDS.KvPrewrite, operation, bytes: 0, isUrgent: false };
-    const permit = this.permit(address, { ...request, attemptTimeoutMs: withinMs / ATTEMPTS_PER_CALL / 2 });
+    const permit = this.permit(address, { ...request, attemptTimeoutMs: withinMs / ATTEMPTS_PER_CALL });
     if (!permit.tryAcquire(deadline.clock.now())) {
       const error = await new Promise<Error | undefined>((resolve) => permit.wait(resolve));
       if (deadline.isAborted) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { InFlightCalls } from "../../async/operation/in_flight_calls.ts";
+import type { CallLimit } from "../../async/operation/call_limit.ts";
 import type { WaitingRequest, Work } from "../../async/operation/work.ts";
 import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Clock } from "../../async/time/clock.ts";
@@ -21,7 +21,7 @@ export interface LaneDeps {
   readonly clock: Clock;
   readonly lag: LagMeter;
   readonly observer: Observer | undefined;
-  readonly calls: Pick<InFlightCalls, "isCrowded"> | undefined;
+  readonly calls: Pick<CallLimit, "isCrowded"> | undefined;
   readonly onRejected: ((error: TikvError) => void) | undefined;
 }
 
@@ -145,8 +145,8 @@ export class Lane {
   #sentAt = -Infinity;
   #inFlight = 0;
   #writesInFlight = 0;
-  /** Writes allowed in flight beyond `UNPROVEN_WRITES_PER_MS`, earned by responses. */
-  #provenWrites = 0;
+  /** Requests allowed in flight beyond the `UNPROVEN_` limits, earned by responses. */
+  #proven = 0;
   /** The moving average and mean deviation of the time until a response is processed, as in TCP (RFC 6298). */
   #latencyMs = 0;
   #deviationMs = 0;
@@ -225,6 +225,7 @@ export class Lane {
     const mayGrow = this.#queue.length > 0 && (permit.isWrite || this.#writesInFlight * 4 < this.#inFlight);
     if (permit.state === "sent") this.#vacate(permit);
     permit.state = "done";
+    this.#queue.recordCompletion();
     const elapsedMs = now - permit.sentAt;
     const { hasWaitedForLock } = permit.command.quirks;
     const mayHaveWaited = hasWaitedForLock !== undefined && (isError || hasWaitedForLock(outcome));
@@ -238,11 +239,11 @@ export class Lane {
       permit.latencyMs = elapsedMs > permit.timeoutMs / 2 ? elapsedMs : Math.max(0, elapsedMs - lagMs);
       permit.outcome = isError ? "abandoned" : isServerBusy(outcome) ? "busy" : "served";
       const { size } = this.#window;
-      this.#window.record(permit, now, mayGrow);
+      this.#window.record(permit, now, this.#inFlight, mayGrow);
       if (this.#window.size < size) {
-        this.#provenWrites = 0;
+        this.#proven = 0;
         this.#needsReport = true;
-      } else if (mayGrow && !isError) this.#provenWrites += 2;
+      } else if (mayGrow && !isError) this.#proven += 3;
       if (permit.outcome === "served") {
         this.#deviationMs += (Math.abs(elapsedMs - this.#latencyMs) - this.#deviationMs) / 4;
         this.#latencyMs += (elapsedMs - this.#latencyMs) / 8;
@@ -266,7 +267,7 @@ export class Lane {
   }
 
   #hasRoom(permit: Permit, now: number): boolean {
-    const { isWrite, timeoutMs, expiresAt, deadline } = permit;
+    const { isWrite, timeoutMs } = permit;
     // Requests that wait for a lock must not block its release.
     const isCalm = now >= this.#window.lateAt + CALM_MS;
     const inFlight = permit.isFinishing && isCalm ? this.#sent.length : this.#inFlight;
@@ -275,15 +276,15 @@ export class Lane {
     if (this.#inFlight >= MIN_BRAKING_REQUESTS && oldest !== undefined) {
       const elapsedMs = now - oldest.sentAt - (this.#deps.lag.totalMs(now) - oldest.lagAtSendMs);
       // An occasional request finds out whether the whole store is slow, or only some region.
-      const probeAt = this.#sentAt + toleratedDelayMs(oldest);
+      const probeAt = this.#sentAt + toleratedDelayMs(oldest.timeoutMs, 0);
       if (now < probeAt && this.#window.isStuckInQueue(oldest, elapsedMs)) {
         this.#timer.arm(probeAt);
         return false;
       }
     }
-    if (!isWrite || this.#writesInFlight < MIN_UNPROVEN_WRITES) return true;
-    const budgetMs = Math.min(timeoutMs * 2, expiresAt - deadline.startedAt);
-    return this.#writesInFlight < budgetMs * UNPROVEN_WRITES_PER_MS + this.#provenWrites;
+    if (!isWrite) return this.#inFlight < UNPROVEN_READS + this.#proven;
+    return this.#writesInFlight <
+      Math.max(MIN_UNPROVEN_WRITES, timeoutMs * UNPROVEN_WRITES_PER_MS) + this.#proven;
   }
 
   /** Whether a response is unlikely to arrive in time. A write needs a margin: it would be undetermined. */
@@ -291,11 +292,7 @@ export class Lane {
     const latencyMs = this.#latencyMs;
     const readMs = latencyMs + this.#deviationMs;
     const writeMs = latencyMs + Math.max(latencyMs / 2, 4 * this.#deviationMs);
-    const neededMs = work.isTransaction && !work.isStarted
-      ? writeMs + 2 * latencyMs
-      : isWrite
-      ? writeMs
-      : readMs;
+    const neededMs = work.isTransaction && !work.isStarted ? 3 * writeMs : isWrite ? writeMs : readMs;
     // A call with half of its time left is always sent, so that an outdated estimate gets corrected.
     return expiresAt - now < Math.min(neededMs, timeoutMs / 2);
   }
@@ -419,10 +416,11 @@ function isServerBusy(response: unknown): boolean {
 }
 
 /**
- * Until responses show more, a store is assumed to serve 500 writes per second. A larger burst would be sent
- * before the window can react, and its last writes would be undetermined.
+ * Limits on a burst, which is sent before the window can react. With the default timeouts, a store that serves
+ * 200 writes or 1,000 reads per second responds to all of it within one attempt.
  */
-const UNPROVEN_WRITES_PER_MS = 0.5;
+const UNPROVEN_WRITES_PER_MS = 0.08;
+const UNPROVEN_READS = 5_000;
 const MIN_UNPROVEN_WRITES = 128;
 /** How many requests may wait for a store that is not overloaded, when the client is near `maxPendingCalls`. */
 const MAX_CROWDED_LENGTH = 4_096;

@@ -66,21 +66,23 @@ export class AdmissionQueue<W extends Queued> {
   #finishingStreak = 0;
   #newStreak = 0;
   #intervalStart = 0;
-  /** Requests added and requests sent in this interval, and those of them that started new work. */
+  /** Counts of the requests in this interval. `starts` are those sent that began new work. */
+  #completed = 0;
   #added = 0;
   #sent = 0;
   #starts = 0;
   #hasDropped = false;
   /** Work started per millisecond, or requests sent if none was; the recent maximum. */
   #rate = 0;
-  /** Consecutive intervals in which more requests were added than sent. */
+  /** Consecutive intervals in which more requests were added than completed. */
   #growthStreak = 0;
-  #quietStreak = 0;
+  /** The decaying sum of that growth. The overload ends when it is no longer positive. */
+  #excess = 0;
 
   add(waiter: W, now: number): void {
     if (this.length++ === 0 && now - this.#intervalStart > 2 * INTERVAL_MS) {
       this.#startInterval(now);
-      this.#growthStreak = 0;
+      this.#growthStreak = this.#excess = 0;
       this.isOverloaded = false;
     }
     this.#added++;
@@ -107,7 +109,9 @@ export class AdmissionQueue<W extends Queued> {
     if (started === undefined || fresh === undefined) {
       return started ?? starter ?? finishing ?? this.#backlog.last;
     }
-    return now - fresh.queuedAt > STARTED_ADVANTAGE * (now - started.queuedAt) + PROMPT_MS ? starter : started;
+    return now - fresh.queuedAt > STARTED_ADVANTAGE * (now - started.queuedAt) + PROMPT_MS
+      ? starter
+      : started;
   }
 
   /** Removes a waiter that is being sent. */
@@ -118,6 +122,11 @@ export class AdmissionQueue<W extends Queued> {
     this.#sent++;
     if (!waiter.work.isStarted && !waiter.isFinishing) this.#starts++;
     this.#remove(waiter);
+  }
+
+  /** Records that a request in flight has ended. A fixed number of callers adds one request for each. */
+  recordCompletion(): void {
+    this.#completed++;
   }
 
   /** Removes a waiter that will not be sent. */
@@ -160,7 +169,6 @@ export class AdmissionQueue<W extends Queued> {
     ) {
       list.remove(waiter);
       this.#backlog.push(waiter);
-      this.#quietStreak = 0;
     }
   }
 
@@ -170,18 +178,22 @@ export class AdmissionQueue<W extends Queued> {
     if (this.#sent > 0) {
       this.#rate = Math.max(this.#rate * RATE_DECAY, (this.#starts || this.#sent) / elapsedMs);
     }
-    const isGrowing = this.#added > this.#sent * GROWTH_RATIO;
-    this.#growthStreak = isGrowing ? this.#growthStreak + 1 : 0;
+    const growth = this.#added - this.#completed * GROWTH_RATIO;
+    this.#growthStreak = growth > 0 ? this.#growthStreak + 1 : 0;
+    this.#excess = Math.max(0, this.#excess * EXCESS_DECAY + growth);
     const waitMs = (this.#started.length + this.#new.length) * elapsedMs / this.#sent;
-    this.#quietStreak = isGrowing ? 0 : this.#quietStreak + 1;
-    if (this.#quietStreak >= QUIET_INTERVALS) this.isOverloaded = false;
+    if (this.#excess === 0) this.isOverloaded = false;
     else if (this.#growthStreak > 1 && waitMs > MAX_ORDERED_WAIT_MS) this.isOverloaded = true;
     this.#startInterval(now);
   }
 
   #startInterval(now: number): void {
     this.#intervalStart = now;
-    this.#added = this.#sent = this.#starts = 0;
+    this.#added =
+      this.#completed =
+      this.#sent =
+      this.#starts =
+        0;
     this.#hasDropped = false;
   }
 }
@@ -200,7 +212,6 @@ const INTERVAL_MS = 500;
 const GROWTH_RATIO = 1.05;
 /** Longer than it takes to start a large burst of calls. */
 const SUSTAINED_INTERVALS = 6;
-/** Intervals without growth or demotion that end an overload. */
-const QUIET_INTERVALS = 4;
+const EXCESS_DECAY = 0.8;
 const RATE_DECAY = 0.9;
 const MAX_BACKLOG_BYTES = 64 * 1024 * 1024;

@@ -8,7 +8,7 @@
 // - While requests wait and responses are on time, it grows: exponentially if the store's queue is short, and
 //   otherwise by a square root per round trip, so that the clients of a store converge on equal shares.
 // - If shrinking does not lower the latency, this client's requests are not its cause. The latency then becomes
-//   the base, and the window is restored.
+//   the base, and the window grows again.
 
 /** A finished request. */
 export interface Sample {
@@ -29,7 +29,7 @@ export interface Sample {
 /** The latency of reads or of writes. */
 class Latency {
   minMs = Infinity;
-  /** Latency above `minMs` that shrinking the window did not remove. */
+  /** The part of the base that decays, because it may be the queue of other clients. */
   extraMs = 0;
   meanMs = 0;
   /** The moving average of the delay, as a fraction of the tolerated delay. */
@@ -38,9 +38,13 @@ class Latency {
   lateCount = 0;
   /** When the latest request with a timely response was sent. */
   timelySentAt = -Infinity;
+  /** The recent maximum size of a request and its response. */
+  bytes = 0;
 
+  /** Clients whose base is small use the same one. The client with the highest would crowd out the others. */
   baseMs(timeoutMs: number): number {
-    return Math.min(this.minMs, timeoutMs / 2) + Math.min(this.extraMs, timeoutMs * MAX_DELAY_RATIO);
+    const baseMs = Math.min(this.minMs, timeoutMs / 2) + Math.min(this.extraMs, timeoutMs * MAX_DELAY_RATIO);
+    return Math.max(baseMs, toleratedDelayMs(timeoutMs, 0) / 2);
   }
 }
 
@@ -54,8 +58,11 @@ export class CongestionWindow {
   /** The state before a series of decreases without growth in between. */
   #descent: { readonly size: number; readonly latencyMs: number; steps: number } | undefined;
 
-  /** Updates the window. It grows only if `mayGrow`, which requires that it has kept a request waiting. */
-  record(sample: Sample, now: number, mayGrow: boolean): void {
+  /**
+   * Updates the window. It grows only if `mayGrow`, which requires that it has kept a request waiting.
+   * @param inFlight the requests that are in flight now
+   */
+  record(sample: Sample, now: number, inFlight: number, mayGrow: boolean): void {
     const { latencyMs, timeoutMs, outcome } = sample;
     const latency = sample.isWrite ? this.#writes : this.#reads;
     if (outcome === "served") {
@@ -64,7 +71,8 @@ export class CongestionWindow {
       latency.extraMs = Math.min(latency.extraMs, Math.max(0, latency.meanMs - latency.minMs));
     }
     const baseMs = latency.baseMs(timeoutMs);
-    const delayMs = toleratedDelayMs(sample);
+    const delayMs = toleratedDelayMs(timeoutMs, sample.bytes);
+    latency.bytes = Math.max(sample.bytes, latency.bytes * (1 - WEIGHT));
     const load = outcome === "busy" ? MAX_LOAD : (latencyMs - baseMs) / delayMs;
     if (outcome === "abandoned" && load <= 1) return;
     latency.load += (Math.min(load, MAX_LOAD) - latency.load) * WEIGHT;
@@ -74,9 +82,12 @@ export class CongestionWindow {
     if (load <= 1) {
       if (latency.lateCount > 0) latency.lateCount--;
       if (mayGrow && latency.load <= 1) this.grow(Math.max(load, latency.load));
-    } else if (++latency.lateCount >= Math.min(this.size, LATE_RESPONSES)) {
+    } else if (
+      ++latency.lateCount >=
+        Math.min(this.size, inFlight > 2 * sample.inFlight ? SURGE_RESPONSES : LATE_RESPONSES)
+    ) {
       const ratio = outcome === "busy" ? BUSY_RATIO : Math.min(SHRINK_RATIO, (baseMs + delayMs) / latencyMs);
-      this.#shrink(sample, latency, ratio);
+      this.#shrink(sample, latency, ratio, inFlight);
       this.#shrunkAt = now;
     }
   }
@@ -90,8 +101,8 @@ export class CongestionWindow {
     const latency = request.isWrite ? this.#writes : this.#reads;
     const other = request.isWrite ? this.#reads : this.#writes;
     const baseMs = (latency.minMs === Infinity ? other : latency).baseMs(request.timeoutMs);
-    return latency.timelySentAt < request.sentAt + MIN_DELAY_MS &&
-      elapsedMs > baseMs + toleratedDelayMs(request);
+    return latency.timelySentAt < request.sentAt &&
+      elapsedMs > baseMs + toleratedDelayMs(request.timeoutMs, Math.max(request.bytes, latency.bytes));
   }
 
   /** Grows after a request whose delay was this fraction of the tolerated delay. */
@@ -105,29 +116,32 @@ export class CongestionWindow {
     if (now - this.#shrunkAt > RELAX_AFTER_MS) this.size = Infinity;
   }
 
-  #shrink(sample: Sample, latency: Latency, ratio: number): void {
+  #shrink(sample: Sample, latency: Latency, ratio: number, inFlightNow: number): void {
     const { inFlight, latencyMs, outcome } = sample;
-    const before = this.size;
+    const before = Math.min(this.size, Math.max(inFlight, inFlightNow));
     this.size = Math.max(MIN_WINDOW, Math.min(before, inFlight) * ratio);
     this.#reads.lateCount = this.#writes.lateCount = 0;
-    // The base decays. Otherwise clients that mistake each other's queues for it would raise it in turn.
-    latency.extraMs *= EXTRA_DECAY;
+    // A client that joins a congested store mistakes the queue for the base. So the base decays, and a real one
+    // is found again below.
+    if (latency.minMs !== Infinity) {
+      latency.extraMs = (latency.minMs + latency.extraMs) * EXTRA_DECAY;
+      latency.minMs = 0;
+    }
     const descent = this.#descent;
     const change = latency.meanMs / (descent?.latencyMs ?? 0);
     if (outcome !== "served") this.#descent = undefined;
     else if (descent === undefined || change < SHRINK_RATIO || change > 1 / SHRINK_RATIO) {
-      const size = Math.min(before, Math.max(descent?.size ?? 0, inFlight, MIN_WINDOW));
+      const size = Math.max(descent?.size ?? 0, before);
       this.#descent = { size, latencyMs: Math.max(latency.meanMs, latencyMs * SHRINK_RATIO), steps: 0 };
     } else if (++descent.steps >= (this.size < descent.size / 2 ? FLAT_STEPS : MAX_FLAT_STEPS)) {
-      latency.extraMs = Math.max(0, latency.meanMs / SHRINK_RATIO - latency.minMs - toleratedDelayMs(sample));
+      latency.extraMs = latency.meanMs;
       latency.load = 0;
-      this.size = descent.size;
       this.#descent = undefined;
     }
   }
 }
 
-export function toleratedDelayMs({ timeoutMs, bytes }: Sample): number {
+export function toleratedDelayMs(timeoutMs: number, bytes: number): number {
   const delayMs = Math.min(Math.max(timeoutMs * DELAY_RATIO, MIN_DELAY_MS), MAX_DELAY_MS);
   return Math.max(delayMs, Math.min(delayMs * bytes / LARGE_BYTES, timeoutMs * MAX_DELAY_RATIO));
 }
@@ -136,22 +150,24 @@ export function toleratedDelayMs({ timeoutMs, bytes }: Sample): number {
 export const MIN_WINDOW = 2;
 
 /** The tolerated delay as a fraction of the timeout, which must suffice for a transaction's requests in series. */
-const DELAY_RATIO = 1 / 20;
+const DELAY_RATIO = 1 / 25;
 const MIN_DELAY_MS = 50;
-const MAX_DELAY_MS = 250;
+const MAX_DELAY_MS = 200;
 /** Above this size, a request may take proportionally longer. */
 const LARGE_BYTES = 32 * 1024;
 /** The limit, as a fraction of the timeout, for the delay of large requests and for `extraMs`. */
 const MAX_DELAY_RATIO = 1 / 5;
 
 const LATE_RESPONSES = 8;
+/** Fewer suffice if the requests in flight have doubled meanwhile. */
+const SURGE_RESPONSES = 3;
 const SHRINK_RATIO = 0.8;
 const BUSY_RATIO = 0.5;
 /** Decreases without an effect, after which the latency becomes the base. */
 const FLAT_STEPS = 3;
 /** The same for a window that was too small to halve. */
 const MAX_FLAT_STEPS = 12;
-const EXTRA_DECAY = 0.9;
+const EXTRA_DECAY = 0.75;
 /** Below this load, the window doubles in each round trip. */
 const IDLE_LOAD = 0.4;
 /** Keeps one very late response from dominating the average. */

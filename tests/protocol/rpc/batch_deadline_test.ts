@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { EntryTable } from "../../../src/rpc/batch/entry.ts";
 import { RpcError } from "../../../src/rpc/grpc_status.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";
 import { rpcError } from "../../helpers/error_kind.ts";
@@ -171,4 +172,24 @@ test("a unary call honors its command's deadline and signal", async () => {
   await store.settle();
   assert.equal(store.unaryCalls[1]?.call.signal.aborted, true);
   assert.equal(timers(store), 0);
+});
+
+test("expiring commands one by one does not visit the others each time", async () => {
+  const store = new ScriptedStore();
+  const { values } = EntryTable.prototype;
+  let visits = 0;
+  EntryTable.prototype.values = function (this: EntryTable): ReturnType<typeof values> {
+    visits += this.size;
+    return values.call(this);
+  };
+  try {
+    const calls = Array.from(
+      { length: 1_000 },
+      (_, key) => rpcError(store.get(key, { timeoutMs: 100 + key })),
+    );
+    await store.clock.run(Promise.all(calls));
+  } finally {
+    EntryTable.prototype.values = values;
+  }
+  assert.equal(visits, 1_000);
 });

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+// The part of admission control that protects the client itself, before a call's stores are known.
+//
+// - Memory: at most `maxPendingCalls` are pending. Near that limit, calls stop waiting for failed or overloaded
+//   servers, which leaves the rest to the calls that can succeed.
+// - CPU: a call that is rejected at a store has already cost most of the CPU time of one that succeeds. So when
+//   calls fail for lack of time and the event loop is saturated, only a few more start than succeed.
+
+import { type ErrorKind, TikvError } from "../../errors.ts";
+import { type Clock, microtask } from "../time/clock.ts";
+import type { LagMeter } from "../time/lag_meter.ts";
+
+export interface CallLimitOptions {
+  readonly clock: Clock;
+  readonly lag: LagMeter;
+  /** See the client option. */
+  readonly maxPendingCalls: number;
+  readonly onRejected: (error: TikvError) => void;
+}
+
+/** Counts the pending calls, without those inside a transaction. */
+export class CallLimit {
+  readonly #options: CallLimitOptions;
+  #pending = 0;
+  /** Calls since the last microtask checkpoint, counted only while many are pending. */
+  #burstSize = 0;
+  /** The size of the largest such burst, or fewer once its calls have finished. */
+  #allowance = 0;
+  /** How many calls may start; `Infinity` unless the client is throttled. */
+  #tokens = Infinity;
+  #intervalStart = -Infinity;
+  #lagAtStartMs = 0;
+  /** The outcomes in this interval. */
+  #finished = 0;
+  #expired = 0;
+  #throttled = 0;
+
+  constructor(options: CallLimitOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the client is near `maxPendingCalls`. */
+  get isCrowded(): boolean {
+    return this.#pending - this.#allowance > this.#options.maxPendingCalls * CROWDED_RATIO;
+  }
+
+  /** The retry budget: throws if a failed call would be pending this long while others need its place. */
+  assertMayWait(pendingMs: number, cause: unknown): void {
+    if (!this.isCrowded || pendingMs < FREE_RETRY_MS) return;
+    this.#reject(`Cannot retry: ${this.#pending} calls are pending, which is near "maxPendingCalls"`, cause);
+  }
+
+  /** Counts a call until `leave()`, or throws `overloaded`. */
+  enter(): void {
+    if (this.#pending >= MIN_WATCHED_CALLS || this.#tokens !== Infinity) this.#takeToken();
+    const max = this.#options.maxPendingCalls;
+    // The largest burst does not count, so that one `Promise.all()` of any size is not rejected.
+    const isCounted = this.#pending >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
+    if (isCounted && this.#burstSize >= this.#allowance) this.#allowance++;
+    if (this.#pending - this.#allowance >= max) {
+      this.#expired++;
+      this.#reject(`Cannot start the call: ${this.#pending} calls are pending; see "maxPendingCalls"`);
+    }
+    if (isCounted && this.#burstSize++ === 0) microtask(() => this.#burstSize = 0);
+    this.#pending++;
+  }
+
+  leave(error: ErrorKind | "other" | undefined): void {
+    if (--this.#pending < this.#allowance) this.#allowance = this.#pending;
+    if (error === "overloaded" || error === "timeout") this.#expired++;
+    else {
+      this.#finished++;
+      this.#tokens += STARTS_PER_SUCCESS;
+    }
+  }
+
+  #takeToken(): void {
+    const { clock, lag } = this.#options;
+    const now = clock.now();
+    lag.watch(now);
+    const elapsedMs = now - this.#intervalStart;
+    if (elapsedMs >= INTERVAL_MS) {
+      const lagMs = lag.totalMs(now);
+      const isSaturated = lagMs - this.#lagAtStartMs > elapsedMs * SATURATED_RATIO &&
+        this.#expired > Math.max(MIN_TOKENS, this.#finished * EXPIRED_RATIO);
+      // Throttling ends the saturation, so it lasts for as long as it rejects calls.
+      const isThrottled = isSaturated || (this.#throttled > 0 && elapsedMs < 4 * INTERVAL_MS);
+      this.#tokens = isThrottled ? Math.min(this.#tokens, this.#finished) + MIN_TOKENS : Infinity;
+      this.#intervalStart = now;
+      this.#lagAtStartMs = lagMs;
+      this.#finished = this.#expired = this.#throttled = 0;
+    }
+    // A client with few pending calls has CPU time for another.
+    if (this.#tokens >= 1) this.#tokens--;
+    else if (this.#pending >= MIN_WATCHED_CALLS) {
+      this.#throttled++;
+      this.#reject(
+        "Cannot start the call: the event loop is saturated, and calls arrive faster than they finish",
+      );
+    }
+  }
+
+  #reject(message: string, cause?: unknown): never {
+    const error = new TikvError("overloaded", message, { cause });
+    this.#options.onRejected(error);
+    throw error;
+  }
+}
+
+const CROWDED_RATIO = 0.8;
+/** Retries that follow a split or a leader transfer are over by then. */
+const FREE_RETRY_MS = 1_000;
+/** Below this many pending calls, bursts are not measured. A limit up to it is exact. */
+const MIN_BURST_PENDING = 1_024;
+
+const MIN_WATCHED_CALLS = 128;
+const INTERVAL_MS = 250;
+/** The share of time for which timers are overdue. */
+const SATURATED_RATIO = 0.25;
+const EXPIRED_RATIO = 0.5;
+/** Above 1, so that a fixed number of callers is never throttled, and the rate can rise. */
+const STARTS_PER_SUCCESS = 1.25;
+const MIN_TOKENS = 16;

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CallLimit } from "../../../src/async/operation/call_limit.ts";
+import type { Clock } from "../../../src/async/time/clock.ts";
+import { LagMeter } from "../../../src/async/time/lag_meter.ts";
+import { ManualClock } from "../../../src/testing/manual_clock.ts";
+
+/** Each round takes 100 ms. Returns how many of the last round's arrivals were admitted. */
+async function admittedPerRound(
+  rounds: readonly { readonly arrivals: number; readonly successes: number; readonly timeouts: number }[],
+  { isBlocked }: { readonly isBlocked: boolean },
+): Promise<number> {
+  const base = new ManualClock();
+  const clock: Clock = {
+    now: () => base.now(),
+    wallNow: () => base.wallNow(),
+    timer: (ms, callback) => base.timer(isBlocked ? 100 : ms, callback),
+    turn: (callback) => void base.timer(0, callback),
+  };
+  const limit = new CallLimit({
+    clock,
+    lag: new LagMeter(clock),
+    maxPendingCalls: 1e6,
+    onRejected: () => {},
+  });
+  for (let call = 0; call < 5_000; call++) limit.enter();
+  let admitted = 0;
+  for (const { arrivals, successes, timeouts } of rounds) {
+    await base.advance(100);
+    for (let call = 0; call < successes + timeouts; call++) {
+      limit.leave(call < successes ? undefined : "timeout");
+    }
+    admitted = 0;
+    for (let call = 0; call < arrivals; call++) {
+      try {
+        limit.enter();
+        admitted++;
+      } catch (error) {
+        assert.equal((error as { kind?: string }).kind, "overloaded");
+      }
+    }
+  }
+  return admitted;
+}
+
+const FAILING = Array.from({ length: 12 }, () => ({ arrivals: 1_000, successes: 100, timeouts: 100 }));
+
+test("with a saturated event loop and failing calls, few more calls start than succeed", async () => {
+  const admitted = await admittedPerRound(FAILING, { isBlocked: true });
+  assert.ok(admitted >= 100 && admitted <= 150, `${admitted}`);
+});
+
+test("neither saturation nor failures alone throttle calls", async () => {
+  assert.equal(await admittedPerRound(FAILING, { isBlocked: false }), 1_000);
+  const succeeding = FAILING.map((round) => ({ ...round, timeouts: 0 }));
+  assert.equal(await admittedPerRound(succeeding, { isBlocked: true }), 1_000);
+});
+
+test("throttling ends when the load falls", async () => {
+  const calm = Array.from({ length: 6 }, () => ({ arrivals: 50, successes: 50, timeouts: 0 }));
+  const burst = { arrivals: 1_000, successes: 0, timeouts: 0 };
+  assert.equal(await admittedPerRound([...FAILING, ...calm, burst], { isBlocked: true }), 1_000);
+});
