@@ -4,18 +4,15 @@
 // killed.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { env } from "node:process";
 import { test } from "node:test";
-import { promisify } from "node:util";
-import { pickOf, type Result } from "../../bench/workloads/contention_run.ts";
+import { pickOf } from "../../bench/workloads/contention_run.ts";
 import { CODECS, type Plan, SPLIT_KEY, VARIANTS } from "../../bench/workloads/contention_workloads.ts";
 import { type Client, connect, TikvError } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { goProgram } from "../../tools/native_programs.ts";
-import { restartStores } from "../contract/cluster_control.ts";
-import { until } from "../helpers/until.ts";
+import { killLeaders, runGoWriters } from "./hot_key_rivals.ts";
 
 const go = await goProgram("bench/go");
 const cluster = env.TIKV_CLUSTER_DIR ? new LocalCluster(env.TIKV_CLUSTER_DIR) : undefined;
@@ -42,7 +39,7 @@ test("no update is lost when this client and client-go increment the same hot ke
       updates: [from, (from + 1 + pick(7)) % 8].map((keyIndex) => ({ key: KEYS[keyIndex] ?? "", by: 1 })),
     };
   };
-  const counts = { started: 0, committed: 0, unknown: 0, lockedAhead: 0, byGo: 0, kills: 0 };
+  const counts = { started: 0, committed: 0, unknown: 0, lockedAhead: 0, byGo: 0 };
 
   const work = async (_: unknown, worker: number): Promise<void> => {
     while (counts.started++ < CALLS) {
@@ -61,31 +58,17 @@ test("no update is lost when this client and client-go increment the same hot ke
       }
     }
   };
-  const runGoWorkload = async (mode: string): Promise<void> => {
+  const runGoWorkload = async (): Promise<void> => {
     if (go.state === "absent") return;
-    const goProcess = promisify(execFile)(go.path, ["contention"]);
     const plans = Array.from({ length: CALLS / 6 }, nextPlan);
-    goProcess.child.stdin?.end(JSON.stringify({ pd: addresses[0], prefix, mode, callers: 3, plans }));
-    const { commits, failures }: Result = JSON.parse((await goProcess).stdout);
+    const { commits, failures } = await runGoWriters(go.path, { pd: addresses[0], prefix, plans });
     counts.byGo += commits;
     counts.unknown += failures;
   };
-  const kill = async (cluster: LocalCluster): Promise<void> => {
-    const waitForCalls = (calls: number): Promise<void> =>
-      until(() => counts.started >= calls, "calls proceed", 300_000);
-    for (const [round, key] of ["a", "z"].entries()) {
-      await waitForCalls((1 + 3 * round) * CALLS / 6);
-      const region = await first.pd.region(prefix + key);
-      const leader = (await first.pd.stores()).find(({ id }) => id === region?.leader?.storeId);
-      await (cluster.stores.find(({ launch }) => launch.address === leader?.address) ?? assert.fail()).stop();
-      counts.kills++;
-      await waitForCalls((2 + 3 * round) * CALLS / 6).finally(() => restartStores(cluster));
-    }
-  };
   await Promise.all([
     ...Array.from({ length: 24 }, work),
-    ...["optimistic", "pessimistic"].map(runGoWorkload),
-    cluster && kill(cluster),
+    runGoWorkload(),
+    cluster && killLeaders(cluster, { client: first, prefix, progress: () => counts.started / CALLS }),
   ]);
 
   // A locking read resolves the remaining locks, whereas a snapshot read may bypass them.

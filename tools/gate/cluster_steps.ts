@@ -108,7 +108,10 @@ export function tikvSteps(
   );
   // The Go program uses API V1.
   const hotKeys = step("v1", "hot keys", {
-    suites: [suite("checker", "checkers/contention_test.ts", { TIKV_TRANSACTIONS: "240" })],
+    suites: [
+      suite("checker", "checkers/contention_test.ts", { TIKV_TRANSACTIONS: "240" }),
+      suite("callbacks", "checkers/programs_test.ts", { TIKV_TRANSACTIONS: "180" }),
+    ],
   });
   const liveData = versions.map((apiVersion) =>
     step(apiVersion, "live data", {

@@ -25,8 +25,8 @@ export interface Permit {
    * background.
    */
   handOver(startTs: bigint, commitTs: bigint): void;
-  /** Restarts the lease. No effect once the permit has expired. */
-  renew(leaseMs: number): void;
+  /** Restarts the lease, which does not regain released keys. `onExpired` is called unless `release()` is. */
+  renew(leaseMs: number, onExpired?: () => void): void;
   /** Releases the keys, once the attempt has no locks left in TiKV. Idempotent. */
   release(): void;
 }
@@ -115,7 +115,8 @@ export class KeyQueue {
             released.resolve();
             this.#remove(entry, heldMs);
           };
-          const startLease = (ms: number): Timer => this.#clock.timer(ms, () => end(), { background: true });
+          const startLease = (ms: number, onExpired?: () => void): Timer =>
+            this.#clock.timer(ms, () => (end(), onExpired?.()), { background: true });
           let lease = startLease(leaseMs);
           const release = (): void => end(this.#clock.now() - startedAt);
           resolve({
@@ -127,9 +128,9 @@ export class KeyQueue {
               }
               this.#remove(entry, this.#clock.now() - startedAt);
             },
-            renew: (ms) => {
+            renew: (ms, onExpired) => {
               lease.cancel();
-              lease = startLease(ms);
+              lease = startLease(ms, onExpired);
             },
             release,
           });

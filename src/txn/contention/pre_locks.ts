@@ -27,6 +27,12 @@ export interface PreLockRequest {
   readonly returnsValues: boolean;
 }
 
+export interface PreLocks {
+  readonly locked: readonly LockedKey[];
+  /** Whether the requests had `returnsValues`. */
+  readonly hasValues: boolean;
+}
+
 /** Equals the TTL of a small prewrite. */
 export const PRE_LOCK_TTL_MS = 3_000;
 /** The timeout for locking one batch, so that a silent store cannot block the keys of the others. */
@@ -56,22 +62,27 @@ export async function preLock(
   return locked;
 }
 
+/** Whether the values of the locks save the attempt's point reads. Otherwise one BatchGet reads them all. */
+export function canServeReads(keys: readonly Uint8Array[], { pointReads }: ReadWriteSet): boolean {
+  if (pointReads.length === 0 || keys.length > MAX_ORDERED_KEYS) return false;
+  const lockedKeys = new KeySet(keys);
+  return pointReads.every((key) => lockedKeys.has(key));
+}
+
 /** Moves the read timestamp past the pre-locks. In pessimistic mode they become ordinary locks. */
 export async function advanceSnapshot(
   data: TransactionData,
-  { locked, prediction }: { readonly locked: readonly LockedKey[]; readonly prediction: ReadWriteSet },
+  { locked, hasValues, prediction }: PreLocks & { readonly prediction: ReadWriteSet },
   operation: Operation,
 ): Promise<void> {
-  const readKeys = new KeySet(prediction.pointReads);
-  const values = locked.filter(({ target }) => readKeys.has(target.key));
-  // Otherwise one BatchGet reads all keys.
-  const coversReads = values.length === readKeys.size;
   // A TSO request prolongs the hold on the keys, and is needed only to keep the snapshot of other keys recent.
-  const hasOtherKeys = prediction.hasScan || !coversReads || locked.length < prediction.keys.size;
+  const hasOtherKeys = prediction.hasScan || !hasValues || locked.length < prediction.keys.size;
+  const readKeys = new KeySet(hasValues ? prediction.pointReads : []);
   const ts = hasOtherKeys ? await data.txn.session.oracle.timestamp(operation) : 0n;
   data.assertActive("lock keys");
   const { forUpdateTs } = data.locks;
-  data.reads.setTs((ts > forUpdateTs ? ts : forUpdateTs) as Timestamp, coversReads ? values : []);
+  const values = locked.filter(({ target }) => readKeys.has(target.key));
+  data.reads.setTs((ts > forUpdateTs ? ts : forUpdateTs) as Timestamp, values);
   if (data.settings.isPessimistic) data.locks.doneFair();
 }
 

@@ -20,7 +20,6 @@
 //   enclosing reservation if it needs one of its keys.
 // - Pre-locks have a short TTL, so that a crash blocks their keys no longer than a prewrite would.
 
-import type { Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -29,13 +28,12 @@ import { redactKey } from "../../bytes/redact.ts";
 import { DeadlockError, LockWaitTimeoutError, TimeoutError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BackgroundTask } from "../context.ts";
-import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import type { ClientContention } from "./client_contention.ts";
 import { chooseLocks, commitActionOf, type ReservationState } from "./decisions.ts";
 import { type KeyClaim, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
-import { advanceSnapshot, MAX_BATCH_MS, preLock } from "./pre_locks.ts";
+import { advanceSnapshot, canServeReads, MAX_BATCH_MS, preLock, type PreLocks } from "./pre_locks.ts";
 import { predict, type Prediction } from "./prediction.ts";
 import { type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
 
@@ -50,7 +48,7 @@ export interface ReservationOptions {
 type State =
   | { readonly name: Exclude<ReservationState, "permitted" | "locked"> }
   | { readonly name: "permitted"; readonly permit: Permit; readonly stalledKey: Uint8Array | undefined }
-  | { readonly name: "locked"; readonly permit: Permit; readonly lease: Timer };
+  | { readonly name: "locked"; readonly permit: Permit };
 
 /** The permit and the pre-locks of one attempt. */
 export class Reservation implements AttemptHooks {
@@ -115,14 +113,12 @@ export class Reservation implements AttemptHooks {
     if (prediction === undefined) return;
     const { pointReads, leaseMs } = prediction;
     this.#core = core;
-    const locked = this.hasPreLocks &&
+    const preLocks = this.hasPreLocks &&
       await core.runLocking(operation, () => this.#lock(core, prediction, operation));
-    if (locked) {
-      await advanceSnapshot(core, { locked, prediction }, operation);
-      const permit = this.#permit as Permit;
-      permit.renew(leaseMs);
-      const lease = operation.environment.clock.timer(leaseMs, () => this.#release(), { background: true });
-      this.#state = { name: "locked", permit, lease };
+    if (preLocks) {
+      await advanceSnapshot(core, { ...preLocks, prediction }, operation);
+      this.#state = { name: "locked", permit: this.#permit as Permit };
+      this.#state.permit.renew(leaseMs, () => this.#release());
     }
     if (pointReads.length > 1 && (this.hasPreLocks || this.#permit?.isHot === true)) {
       await core.reads.snapshot.batchGet(pointReads, operation);
@@ -140,7 +136,6 @@ export class Reservation implements AttemptHooks {
   end(): void {
     const [permit, core] = [this.#permit, this.#core];
     this.#core = undefined;
-    if (this.#state.name === "locked") this.#state.lease.cancel();
     this.#state = ENDED;
     if (permit === undefined) return;
     // Without pre-locks, the next waiter starts at the commit point. With them, it would block on the locks.
@@ -207,8 +202,8 @@ export class Reservation implements AttemptHooks {
       neededKeys.find((key) => canLock && stalledKeys.has(key));
     const isActive = (): boolean => this.#state.name !== "ended";
     // A call waits for the whole queue only once.
-    const hasPriority = stableKeys !== undefined ||
-      (this.#enclosing && this.#enclosing.#permit) !== undefined;
+    const isInner = this.#enclosing !== undefined && this.#enclosing.#permit !== undefined;
+    const hasPriority = stableKeys !== undefined || isInner;
     for (;;) {
       const stalledKey = findStalled();
       const permit = stalledKey === undefined
@@ -227,9 +222,9 @@ export class Reservation implements AttemptHooks {
     core: TransactionCore,
     prediction: Prediction,
     operation: Operation,
-  ): Promise<LockedKey[] | undefined> {
+  ): Promise<PreLocks | undefined> {
     const { stalledKeys } = this.#options.contention;
-    const returnsValues = prediction.pointReads.length > 0;
+    const returnsValues = canServeReads(this.#lockKeys, prediction);
     for (let waitMs = LOCK_WAIT_MS;; waitMs = Math.min(2 * waitMs, MAX_LOCK_WAIT_MS)) {
       const { permit, stalledKey } = this.#state as Extract<State, { name: "permitted" }>;
       await this.#awaitPredecessors(operation);
@@ -243,7 +238,8 @@ export class Reservation implements AttemptHooks {
           stalledKeys.delete(stalledKey);
           permit.release();
         }
-        return first.concat(await preLock(core, { keys: this.#lockKeys, waitMs, returnsValues }, operation));
+        const rest = await preLock(core, { keys: this.#lockKeys, waitMs, returnsValues }, operation);
+        return { locked: first.concat(rest), hasValues: returnsValues };
       } catch (error) {
         // Renew the mark, so that the next waiter takes over without reserving its other keys.
         if (stalledKey !== undefined && core.locks.size === 0) stalledKeys.add(stalledKey);
@@ -251,23 +247,19 @@ export class Reservation implements AttemptHooks {
         if (!isStalled && (!(error instanceof TimeoutError) || operation.deadline.isExpired())) throw error;
         if (isStalled) stalledKeys.add(error.key);
         core.locks.cancelFair();
-        this.#release();
+        permit.release();
+        this.#state = isStalled ? UNRESERVED : RELEASED;
         if (!isStalled) return undefined;
-        this.#state = UNRESERVED;
         await this.#acquire(prediction, operation.deadline.withSignal(core.txn.session.closing));
       }
     }
   }
 
+  /** Gives up the permit and, in optimistic mode, the pre-locks, unless the commit has begun. */
   #release(): void {
-    const state = this.#state;
-    if (state.name === "locked") {
-      if (this.#core?.state.name !== "active") return;
-      state.lease.cancel();
-      if (!this.#core.settings.isPessimistic) this.#core.locks.cancelFair();
-    }
-    if (!("permit" in state)) return;
-    state.permit.release();
+    if (this.#permit === undefined || this.#core?.state.name !== "active") return;
+    if (!this.#core.settings.isPessimistic) this.#core.locks.cancelFair();
+    this.#permit.release();
     this.#state = RELEASED;
   }
 
