@@ -320,9 +320,9 @@ export interface ClientOptions {
    */
   readonly maxInFlightRequests?: number | undefined;
   /**
-   * Maximum pending calls, whatever they wait for; further calls fail with `overloaded`. Calls inside a
-   * transaction do not count. Above 1,024, neither does the largest group of calls that were started at once,
-   * as with `Promise.all()`.
+   * Maximum pending calls, whatever they wait for; further calls fail with `overloaded`. A
+   * `transaction()` counts as five, including the calls inside it. If the limit is above 1,024, the largest group
+   * of calls that were started at once, as with `Promise.all()`, does not count.
    *
    * @default {65536} bounds memory use during an overload or an outage
    */

@@ -156,7 +156,7 @@ export class PublicCall {
   }
 
   leave(): void {
-    if (this.#isInFlight) leave(this.#client, this.#error);
+    if (this.#isInFlight) leave(this.#client, this.#name, this.#error);
   }
 
   /** Emits `call`, and `slow-call` if it applies. */
@@ -189,13 +189,13 @@ function enter(client: CallEnvironment, name: string): void {
   const { running, isAdmitted } = client;
   if (isAdmitted === true) running?.assertInScope();
   else running?.assertOpen(name);
-  if (!isNested(client)) running?.limit?.enter();
+  if (!isNested(client)) running?.limit?.enter(name);
   running?.enter();
 }
 
 /** Ends a call that was admitted, with the kind of its error. */
-export function leave(client: CallEnvironment, error?: ErrorKind | "other"): void {
-  if (!isNested(client)) client.running?.limit?.leave(error);
+export function leave(client: CallEnvironment, name: string, error?: ErrorKind | "other"): void {
+  if (!isNested(client)) client.running?.limit?.leave(name, error);
   client.running?.leave();
 }
 

@@ -68,7 +68,7 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
       throw withCallerFrames(operation.fail(error));
     }
   } finally {
-    leave(session, errorKind);
+    leave(session, OPERATION_NAME, errorKind);
   }
   return value === undefined ? undefined : codec.decodeValueOf(value, inputKey);
 }

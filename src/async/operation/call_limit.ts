@@ -47,26 +47,29 @@ export class CallLimit {
   /** The retry budget: throws if a failed call would be pending this long while others need its place. */
   assertMayWait(pendingMs: number, cause: unknown): void {
     if (!this.isCrowded || pendingMs < FREE_RETRY_MS) return;
-    this.#reject(`Cannot retry: ${this.#pending} calls are pending, which is near "maxPendingCalls"`, cause);
+    this.#reject('Cannot retry: the client is near "maxPendingCalls"', cause);
   }
 
   /** Counts a call until `leave()`, or throws `overloaded`. */
-  enter(): void {
+  enter(name: string): void {
+    const weight = weightOf(name);
     if (this.#pending >= MIN_WATCHED_CALLS || this.#tokens !== Infinity) this.#takeToken();
     const max = this.#options.maxPendingCalls;
     // The largest burst does not count, so that one `Promise.all()` of any size is not rejected.
     const isCounted = this.#pending >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
-    if (isCounted && this.#burstSize >= this.#allowance) this.#allowance++;
+    if (isCounted) this.#allowance = Math.max(this.#allowance, this.#burstSize + weight);
     if (this.#pending - this.#allowance >= max) {
       this.#expired++;
-      this.#reject(`Cannot start the call: ${this.#pending} calls are pending; see "maxPendingCalls"`);
+      this.#reject(`Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`);
     }
-    if (isCounted && this.#burstSize++ === 0) microtask(() => this.#burstSize = 0);
-    this.#pending++;
+    if (isCounted && this.#burstSize === 0) microtask(() => this.#burstSize = 0);
+    if (isCounted) this.#burstSize += weight;
+    this.#pending += weight;
   }
 
-  leave(error: ErrorKind | "other" | undefined): void {
-    if (--this.#pending < this.#allowance) this.#allowance = this.#pending;
+  leave(name: string, error: ErrorKind | "other" | undefined): void {
+    this.#pending -= weightOf(name);
+    if (this.#pending < this.#allowance) this.#allowance = this.#pending;
     if (error === "overloaded" || error === "timeout") this.#expired++;
     else {
       this.#finished++;
@@ -105,6 +108,11 @@ export class CallLimit {
     this.#options.onRejected(error);
     throw error;
   }
+}
+
+/** A transaction that waits for a store holds about 25 kB, and another call at most 6 kB. */
+function weightOf(name: string): number {
+  return name === "transaction" ? 5 : 1;
 }
 
 const CROWDED_RATIO = 0.8;

@@ -103,7 +103,7 @@ for (const fault of ["frozen", "ten times slower"]) {
   test(`a store that is ${fault} does not slow the calls to the other two`, SLOW, async () => {
     await withVirtualCluster(async (fixture) => {
       const { cluster } = fixture;
-      const client = await fixture.open({ maxPendingCalls: 500 });
+      const client = await fixture.open({ maxPendingCalls: 2_500 });
       for (const key of ["1", "2"]) await cluster.split(key);
       for (const [index, { id }] of cluster.stores().entries()) await cluster.transferLeader(`${index}/`, id);
       const call = (index: number) => client.transaction((txn) => txn.put(`${index % 3}/${index}`, "value"));
@@ -327,12 +327,12 @@ test("the calls pending during sustained overload do not grow with its duration"
 
 test("during an outage of PD, calls beyond maxPendingCalls are rejected at once", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    const client = await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 1_500 });
+    const client = await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 7_500 });
     const { run } = WORKLOADS["optimistic transactions"];
     await run(client, -1);
     fixture.cluster.stallTso(5_000);
     const records = await offerLoad(fixture, [[1_000, 4]], (index) => run(client, index));
-    // Ten calls start together, and the largest such group does not count.
+    // A transaction counts as five calls. Ten start together, and the largest such group does not count.
     assert.deepEqual(countOutcomes(records), { ok: 1_510, overloaded: 2_490 });
     assert.ok(records.every(({ outcome, startedAt, endedAt }) => outcome === "ok" || endedAt === startedAt));
     await run(client, -2);

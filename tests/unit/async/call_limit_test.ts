@@ -25,17 +25,17 @@ async function admittedPerRound(
     maxPendingCalls: 1e6,
     onRejected: () => {},
   });
-  for (let call = 0; call < 5_000; call++) limit.enter();
+  for (let call = 0; call < 5_000; call++) limit.enter("raw.get");
   let admitted = 0;
   for (const { arrivals, successes, timeouts } of rounds) {
     await base.advance(100);
     for (let call = 0; call < successes + timeouts; call++) {
-      limit.leave(call < successes ? undefined : "timeout");
+      limit.leave("raw.get", call < successes ? undefined : "timeout");
     }
     admitted = 0;
     for (let call = 0; call < arrivals; call++) {
       try {
-        limit.enter();
+        limit.enter("raw.get");
         admitted++;
       } catch (error) {
         assert.equal((error as { kind?: string }).kind, "overloaded");
