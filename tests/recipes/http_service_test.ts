@@ -54,3 +54,20 @@ test("the HTTP service cancels the write of an aborted request, and drains reque
   assert.equal(await service.exited, 0, service.output());
   assert.match(service.output(), /GET \/users\/ada 200\nstopped\n$/);
 });
+
+test("the HTTP service returns 503 while it is overloaded", async () => {
+  await using cluster = await Playground.start({ ports: {} });
+  await using client = await connect(cluster);
+  await using recipe = await openRecipe("docs/recipes/http-service.md");
+  const env = { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}`, PORT: "0", MAX_PENDING_CALLS: "1" };
+  const port = Number((await recipe.run("server.ts", { env }).waitFor(/port: (\d+)/))[1]);
+
+  const lockingTxn = await client.begin({ mode: "pessimistic" });
+  await lockingTxn.lock(["user/ada"]);
+  const pendingRequest = send(port, "PUT", '{"name":"Ada"}');
+  await until(() => cluster.calls.get("KvPrewrite") > 0, "the write blocked by the lock", 30_000);
+  assert.equal(await send(port, "GET").status, 503);
+  await lockingTxn.rollback();
+  assert.equal(await pendingRequest.status, 200);
+  assert.equal(await send(port, "GET").status, 200);
+});

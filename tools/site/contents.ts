@@ -62,6 +62,7 @@ export const CONTENTS: readonly Chapter[] = [
       "laptop-to-production",
       "production",
       "retries-and-timeouts",
+      "overload",
       "errors",
       "troubleshooting",
       "upgrading",
