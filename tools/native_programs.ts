@@ -5,13 +5,16 @@ import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { CACHE_DIR, ROOT } from "./runtimes.ts";
 import process from "node:process";
 
 /** The first build compiles kvproto, which takes minutes on two cores. */
 const GO_BUILD_TIMEOUT_MS = 15 * 60_000;
+
+/** The go command's report that a proxy refused a module or was unreachable. */
+const DOWNLOAD_FAILURE = /(\S+@v[^\s:]+): (?:reading \S+: (?:403|404|410) |Get ")/;
 
 /** A built executable, or the reason why it is unavailable. */
 export type NativeProgram =
@@ -20,7 +23,7 @@ export type NativeProgram =
 
 /**
  * Builds the Go module in a project folder, cached by the hash of its sources. `absent` if Go is not
- * installed.
+ * installed or a module cannot be downloaded. Any other build failure throws.
  */
 export async function goProgram(
   folder: string,
@@ -28,11 +31,22 @@ export async function goProgram(
 ): Promise<NativeProgram> {
   const version = await runGo(["version"], ROOT).catch(() => undefined);
   if (version === undefined) return { state: "absent", reason: "Go is not installed" };
-  const source = join(ROOT, folder);
+  const source = resolve(ROOT, folder);
   const name = `${basename(dirname(source))}-${await sourceHash(source, `${version} ${args}`)}`;
   const path = join(CACHE_DIR, "go", process.platform === "win32" ? `${name}.exe` : name);
-  if (!existsSync(path)) await build(source, path, args);
+  try {
+    if (!existsSync(path)) await build(source, path, args);
+  } catch (error) {
+    const module = unavailableModule(String(error));
+    if (module === undefined) throw error;
+    return { state: "absent", reason: `${module} cannot be downloaded` };
+  }
   return { state: "built", path };
+}
+
+/** Returns the first module that a failed build could not download, unless a download was also corrupt. */
+export function unavailableModule(output: string): string | undefined {
+  return output.includes("checksum mismatch") ? undefined : DOWNLOAD_FAILURE.exec(output)?.[1];
 }
 
 async function sourceHash(source: string, version: string): Promise<string> {

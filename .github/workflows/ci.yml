@@ -25,7 +25,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: bash .ci/run
         env:
-          TIKV_REQUIRE: go,cc,git,nginx,jsr
+          TIKV_REQUIRE: go,cc,git,nginx,go-servers,elle,kvproto,jsr
   readme:
     # The README's two commands, with only Node and npm. Windows checks out with core.autocrlf=true.
     strategy:

@@ -54,6 +54,7 @@ jobs:
       - run: bash .ci/run
         env:
           TIKV_MATRIX: full
+          TIKV_REQUIRE: go,cc,git,nginx,go-servers,elle,kvproto
   simulate:
     # Seeds 301 to 2001, then new ones each night. The first failure is filed as an issue.
     runs-on: ubuntu-24.04

@@ -25,6 +25,8 @@ jobs:
       - name: Check that the manifests and the README are those of this release
         run: npx --yes deno@2.9.6 task release --check "${GITHUB_REF_NAME#v}"
       - run: bash .ci/run
+        env:
+          TIKV_REQUIRE: go,cc,git,nginx,go-servers,elle,kvproto
       - name: Build the npm tarball
         run: npx --yes deno@2.9.6 task pack --out package --repository "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - name: Publish to JSR

@@ -35,7 +35,7 @@ function checkOutcomes(
   assert.deepEqual(unexpected, [], `${worker.name}: undetermined although no response was lost`);
 }
 
-const skip = binaries === undefined && "Go is not installed";
+const skip = binaries === undefined && "the Go test servers are unavailable";
 
 test(
   "clients see no lost or phantom writes while servers are killed, frozen and restarted",

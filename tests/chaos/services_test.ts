@@ -58,7 +58,7 @@ class TsoPoller {
 }
 
 const binaries = await goBinaries();
-const skip = binaries === undefined && "Go is not installed";
+const skip = binaries === undefined && "the Go test servers are unavailable";
 
 test(
   "[PD-015] [PD-043] timestamps keep increasing across TSO service failovers and PD mode switches",

@@ -35,7 +35,8 @@ test("the nightly run uses every runtime for the suites that the gate runs in on
   const args = ["run", "-A", "tools/gate/main.ts", "--full", "--list"];
   const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });
   const shardTitles = ["contract in memory 1/2", "contract in memory 2/2"];
-  for (const title of [...shardTitles, "simulation", "simulator", "fault points", "Porcupine and Elle"]) {
+  const checkers = ["Porcupine and replay", "Elle"];
+  for (const title of [...shardTitles, "simulation", "simulator", "fault points", ...checkers]) {
     for (const runtime of RUNTIMES) {
       assert.ok(text.includes(`\n${title} (${runtime})`), `${title}, ${runtime}`);
     }
@@ -54,6 +55,18 @@ test("a step with a missing prerequisite is skipped with an installation hint, o
   assert.deepEqual(await runSteps(steps, { log }), { passed: 0, failed: 0, skipped: 1 });
   assert.match(output, /interop.*\n.*skipped: needs go; install Go/);
   assert.deepEqual(await runSteps(steps, { log, required: ["go"] }), FAILED);
+});
+
+test("a skipped step says why its prerequisite is missing, and a check that throws fails the step", async () => {
+  const elle = { name: "elle", remedy: "retry", reason: () => Promise.resolve("no module") };
+  let output = "";
+  const run = (isPresent: () => Promise<boolean>) =>
+    runSteps([{ name: "a", prerequisites: [{ ...elle, isPresent }], run: () => Promise.resolve(PASSED) }], {
+      log: (text) => output += text,
+    });
+  assert.equal((await run(() => Promise.resolve(false))).skipped, 1);
+  assert.match(output, /skipped: needs elle \(no module\); retry/);
+  assert.deepEqual(await run(() => Promise.reject(new Error("syntax error"))), FAILED);
 });
 
 test("the output of a failed step is repeated at the end", async () => {

@@ -6,7 +6,7 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { env } from "node:process";
 import { promisify } from "node:util";
-import { goProgram } from "../native_programs.ts";
+import { goProgram, type NativeProgram } from "../native_programs.ts";
 
 /** The programs of a cluster. With unistore, one process serves all stores from memory. */
 export interface Binaries {
@@ -25,14 +25,19 @@ export async function tikvBinaries(
   return { engine: "tikv", pd: await find("pd"), store: await find("tikv") };
 }
 
-/** Builds PD 8.1 and the unistore server. Returns `undefined` if Go is not installed. */
-export async function goBinaries(): Promise<Binaries | undefined> {
+/** Builds PD 8.1 and the unistore server. */
+export async function goServers(): Promise<[pd: NativeProgram, store: NativeProgram]> {
   const pd = await goProgram("tests/servers/pd", [
     "-tags=without_dashboard,without_swagger",
     "-ldflags=-s -X github.com/tikv/pd/pkg/versioninfo.PDReleaseVersion=v8.1.0",
     "github.com/tikv/pd/cmd/pd-server",
   ]);
-  const store = await goProgram("tests/servers/store");
+  return [pd, await goProgram("tests/servers/store")];
+}
+
+/** Returns the Go test servers, or `undefined` if Go or one of their modules is unavailable. */
+export async function goBinaries(): Promise<Binaries | undefined> {
+  const [pd, store] = await goServers();
   if (pd.state === "absent" || store.state === "absent") return undefined;
   return { engine: "unistore", pd: pd.path, store: store.path };
 }

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // The prerequisites of steps that need more than Node and npm.
 
+import { goServers } from "../cluster/binaries.ts";
+import { goProgram, type NativeProgram } from "../native_programs.ts";
 import { execute } from "./execute.ts";
 import type { Prerequisite } from "./step.ts";
 
 export const GO: Prerequisite = {
   name: "go",
-  remedy: "install Go 1.25 or later",
+  remedy: "install Go 1.26 or later",
   isPresent: () => prints(["go", "version"], /^go version/),
 };
 
@@ -41,8 +43,37 @@ export const JSR: Prerequisite = {
     prints([Deno.execPath(), "eval", "--no-config", 'import "jsr:@std/async@1"; console.log("ok")'], /^ok/m),
 };
 
+export const GO_SERVERS: Prerequisite = goModules("go-servers", goServers);
+
+export const ELLE: Prerequisite = goModules("elle", async () => [await goProgram("tests/checkers/elle")]);
+
+export const KVPROTO: Prerequisite = goModules("kvproto", async () => [await goProgram("tools/proto")]);
+
 /** Everything that `--require` accepts. */
-export const PREREQUISITES: readonly Prerequisite[] = [GO, CC, GIT, CHROMIUM, NGINX, JSR];
+export const PREREQUISITES: readonly Prerequisite[] = [
+  GO,
+  CC,
+  GIT,
+  CHROMIUM,
+  NGINX,
+  JSR,
+  GO_SERVERS,
+  ELLE,
+  KVPROTO,
+];
+
+/** Go programs whose modules not every proxy serves. They are built once, and a compile error throws. */
+function goModules(name: string, build: () => Promise<readonly NativeProgram[]>): Prerequisite {
+  let programs: Promise<readonly NativeProgram[]> | undefined;
+  const reason = async (): Promise<string> =>
+    (await (programs ??= build())).flatMap((one) => one.state === "absent" ? [one.reason] : []).join(", ");
+  return {
+    name,
+    remedy: "run it where the pinned Go modules can be downloaded",
+    isPresent: async () => await reason() === "",
+    reason,
+  };
+}
 
 function prints([program = "", ...args]: readonly string[], expected: RegExp): Promise<boolean> {
   return execute(program, args).then(({ success, text }) => success && expected.test(text), () => false);

@@ -20,6 +20,8 @@ export interface Prerequisite {
   readonly name: string;
   readonly remedy: string;
   readonly isPresent: () => Promise<boolean>;
+  /** Says why it is missing, if its name does not. */
+  readonly reason?: () => Promise<string>;
 }
 
 /** One unit of a test run. */
@@ -107,10 +109,11 @@ export function secondsSince(start: number): string {
 
 async function attempt(step: Step, required: readonly string[], print: Print): Promise<Outcome> {
   try {
-    for (const { name, remedy, isPresent } of step.prerequisites ?? []) {
+    for (const { name, remedy, isPresent, reason } of step.prerequisites ?? []) {
       if (await isPresent()) continue;
       const isRequired = required.includes(name);
-      print(`  ${isRequired ? "FAILED" : "skipped"}: needs ${name}; ${remedy}`);
+      const detail = reason ? ` (${await reason()})` : "";
+      print(`  ${isRequired ? "FAILED" : "skipped"}: needs ${name}${detail}; ${remedy}`);
       return isRequired ? FAILED : SKIPPED;
     }
     return await step.run(print);

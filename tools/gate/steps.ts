@@ -10,7 +10,7 @@ import { goProgram } from "../native_programs.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../runtimes.ts";
 import { adapterSuite, CONFIGURATIONS, contractSuite, runOnCluster } from "./cluster_steps.ts";
 import { execute } from "./execute.ts";
-import { CC, CHROMIUM, GIT, GO, JSR, NGINX } from "./prerequisites.ts";
+import { CC, CHROMIUM, ELLE, GIT, GO, GO_SERVERS, JSR, KVPROTO, NGINX } from "./prerequisites.ts";
 import { FAILED, PASSED, type Step } from "./step.ts";
 import { passedTests, REPORTS, runSuite, RUNTIMES, type Suite, testFiles } from "./suite.ts";
 
@@ -21,6 +21,7 @@ const INSTALLED = "install runtimes";
 const INSTALLED_OLD = "install Node 22";
 const BUILT = "build Go programs";
 const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
+const WITH_GO_SERVERS: Traits = { ...WITH_GO, prerequisites: [GO, GO_SERVERS] };
 
 /** The CPU load of a step that mostly waits for servers or timers, and of one that waits part of the time. */
 const WAITING = 0.35;
@@ -103,12 +104,13 @@ function buildGo(): Step {
     // Without a build cache it takes every core for minutes.
     isAlone: true,
     run: async () => {
-      await goBinaries();
-      await goProgram("tests/interop/go");
-      await goProgram("tests/checkers/go");
-      await goProgram("bench/go");
-      await goProgram("tests/offsite/go");
-      if (await CC.isPresent()) await goProgram("tests/checkers/elle");
+      for (const folder of ["tests/interop/go", "tests/checkers/go", "bench/go", "tests/offsite/go"]) {
+        const program = await goProgram(folder);
+        if (program.state === "absent") assert.fail(`Cannot build ${folder}: ${program.reason}`);
+      }
+      // These checks build the programs. The steps that need a missing one report it.
+      await GO_SERVERS.isPresent();
+      if (await CC.isPresent()) await ELLE.isPresent();
       return PASSED;
     },
   };
@@ -130,11 +132,11 @@ function goServerSteps(): Step[] {
     }
     return {
       name,
-      ...WITH_GO,
+      ...WITH_GO_SERVERS,
       load: WAITING,
       files: suites.flatMap(({ files }) => files),
       run: async (print) => {
-        const binaries = await goBinaries() ?? assert.fail("Go is not installed");
+        const binaries = await goBinaries() ?? assert.fail("The Go test servers are unavailable");
         return await runOnCluster({ binaries, apiVersion, stores: 3 }, { name, suites, print });
       },
     };
@@ -166,6 +168,8 @@ const LOCK_SWEEP = testFiles("protocol/txn/locks/lock_faults_test.ts");
 const OWNERSHIP = testFiles("protocol/ownership/buffer_ownership_test.ts");
 const MEMORY = testFiles("protocol/client/memory_cost_test.ts");
 const SIMULATOR = testFiles("simulation/simulator_test.ts");
+const SERVER_CHAOS = testFiles("chaos/processes_test.ts", "chaos/services_test.ts");
+const LIST_APPEND = testFiles("checkers/list_append_test.ts");
 const JSR_ROUTE = testFiles("pack/jsr_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
 const BACKUP = testFiles(
@@ -227,7 +231,8 @@ export const ALL_STEPS: readonly Step[] = [
   buildGo(),
   ...QUICK_TESTS,
   ...goServerSteps(),
-  suite("chaos", "deno", { files: testFiles("chaos"), ...WITH_GO, load: MIXED }),
+  suite("chaos on Go servers", "deno", { files: SERVER_CHAOS, ...WITH_GO_SERVERS, load: MIXED }),
+  suite("chaos", "deno", { files: except(testFiles("chaos"), SERVER_CHAOS), load: MIXED }),
   ...sharded("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
   suite("contract on 8.5", "deno", { files: testFiles("contract/playground_lts_test.ts"), load: WAITING }),
   suite("connect-node", "node", {
@@ -281,8 +286,10 @@ export const ALL_STEPS: readonly Step[] = [
   // In a process of its own: garbage of other tests would distort the heap sizes.
   ...everywhere("memory", { files: MEMORY }),
   suite("JSR", "deno", { files: JSR_ROUTE }),
-  command("generated code", ["task", "gen", "--check"], { prerequisites: [GO] }),
-  ...once("Porcupine and Elle", { files: testFiles("checkers"), ...WITH_GO, prerequisites: [GO, CC] }),
+  command("generated code", ["task", "gen", "--check", "gen"], { prerequisites: [GO] }),
+  command("protobuf definitions", ["task", "gen", "--check", "proto"], { prerequisites: [GO, KVPROTO] }),
+  ...once("Porcupine and replay", { files: except(testFiles("checkers"), LIST_APPEND), ...WITH_GO }),
+  ...once("Elle", { files: LIST_APPEND, ...WITH_GO, prerequisites: [GO, CC, ELLE] }),
   suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),
   command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"], {
     prerequisites: [JSR],

@@ -5,6 +5,7 @@
 //   deno task gen --all           regenerates proto/ and gen/ from the pinned version
 //   deno task gen --pin VERSION   changes the pinned version, then does the same
 //   deno task gen --check         lists the files that are out of date
+//   deno task gen --check FOLDER  does so for `proto` or `gen`; only `proto` needs the kvproto module
 
 import {
   create,
@@ -99,7 +100,7 @@ async function writeTree(folder: string, files: Files): Promise<void> {
 async function extractDefinitions(): Promise<Files> {
   const folder = await mkdtemp(join(tmpdir(), "tikv-proto-"));
   try {
-    await run("go", ["run", ".", "extract", folder]);
+    await run("go", ["run", ".", folder]);
     return await readTree(folder);
   } finally {
     await rm(folder, { recursive: true });
@@ -111,7 +112,7 @@ async function generateModules(definitions: Files): Promise<Files> {
   const folder = await mkdtemp(join(tmpdir(), "tikv-gen-"));
   try {
     await writeTree(folder, definitions);
-    const set = fromBinary(FileDescriptorSetSchema, await run("go", ["run", ".", "compile", folder]));
+    const set = fromBinary(FileDescriptorSetSchema, await run("go", ["run", "./compile", folder]));
     const modules = await runPlugin(set.file);
     for (const name of [LAZY, COMPACT_DESCRIPTORS]) {
       modules.set(name, await readFile(join(ROOT, "gen", name), "utf8"));
@@ -212,16 +213,18 @@ async function loadDefinitions(): Promise<Files> {
   return definitions;
 }
 
-async function check(): Promise<number> {
-  const definitions = await loadDefinitions();
-  const modules = await generateModules(definitions);
-  const found = [
-    ...differences("proto", definitions, await readTree(join(ROOT, "proto"))),
-    ...differences("gen", modules, await readTree(join(ROOT, "gen"))),
-  ];
+/** Compares proto/ with the pinned Go module, and gen/ with proto/. */
+async function check(folders: readonly ("proto" | "gen")[]): Promise<number> {
+  const found: string[] = [];
+  for (const folder of folders) {
+    const expected = folder === "proto"
+      ? await loadDefinitions()
+      : await generateModules(await readTree(join(ROOT, "proto")));
+    found.push(...differences(folder, expected, await readTree(join(ROOT, folder))));
+  }
   for (const line of found) console.error(`gen: ${line}`);
   if (found.length > 0) console.error('gen: run "deno task gen --all" and commit the result');
-  else console.log(`gen: ${definitions.size} definitions and ${modules.size} modules are up to date`);
+  else console.log(`gen: no drift in ${folders.join("/ and ")}/`);
   return found.length > 0 ? 1 : 0;
 }
 
@@ -243,7 +246,7 @@ async function updatePin(version: string): Promise<void> {
 }
 
 async function main(args: readonly string[]): Promise<number> {
-  const [mode, version] = args;
+  const [mode, value] = args;
   try {
     if (mode === undefined) {
       await writeFile(join(ROOT, "gen", COMPACT), await generateCompact());
@@ -251,12 +254,15 @@ async function main(args: readonly string[]): Promise<number> {
       return 0;
     }
     if (mode === "--all" && args.length === 1) return await generateAll();
-    if (mode === "--check" && args.length === 1) return await check();
-    if (mode === "--pin" && version !== undefined && args.length === 2) {
-      await updatePin(version);
+    if (mode === "--check" && args.length === 1) return await check(["proto", "gen"]);
+    if (mode === "--check" && (value === "proto" || value === "gen") && args.length === 2) {
+      return await check([value]);
+    }
+    if (mode === "--pin" && value !== undefined && args.length === 2) {
+      await updatePin(value);
       return await generateAll();
     }
-    console.error('gen: expected no argument, "--all", "--check" or "--pin VERSION"');
+    console.error('gen: expected no argument, "--all", "--check [proto|gen]" or "--pin VERSION"');
     return 2;
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) console.error("gen: Go is not installed");

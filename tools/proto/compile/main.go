@@ -1,9 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Command compile writes the FileDescriptorSet of every .proto file below a folder to stdout. It does not
+// import kvproto, so it also builds where that module cannot be downloaded.
+//
+//	compile PROTO_DIR
 package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -17,6 +22,17 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 )
+
+func main() {
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: compile PROTO_DIR")
+		os.Exit(2)
+	}
+	if err := compile(os.Args[1], os.Stdout); err != nil {
+		fmt.Fprintln(os.Stderr, "compile:", err)
+		os.Exit(1)
+	}
+}
 
 // compile writes the descriptors of every file below dir, in topological order.
 func compile(dir string, out io.Writer) error {
