@@ -22,9 +22,13 @@ import { Elle, elleProgram } from "./elle.ts";
 
 const program = await elleProgram();
 const options = program.state === "absent" ? { skip: program.reason } : {};
-const path = program.state === "absent" ? "" : program.path;
 const { TIKV_CLUSTER_DIR: folder, TIKV_TRANSACTIONS: transactions = "5000" } = env;
 const TXNS_PER_ROUND = 250;
+
+/** Without Elle, only the replay checks a history, and Elle's negative control is reported as skipped. */
+function startElle(): Elle | undefined {
+  return program.state === "built" ? new Elle(program.path) : undefined;
+}
 
 /** Accumulates the results of both checkers. */
 class CheckerResults {
@@ -63,8 +67,8 @@ class CheckerResults {
   }
 }
 
-test("simulated serializable transactions have no anomaly", options, async () => {
-  await using elle = new Elle(path);
+test("simulated serializable transactions have no anomaly", async () => {
+  await using elle = startElle();
   const results = new CheckerResults();
   let calls = 0;
   await forEachSeed(1, async (seed) => {
@@ -76,11 +80,18 @@ test("simulated serializable transactions have no anomaly", options, async () =>
   assert.ok(results.committed > calls / 10);
 });
 
+test("the replay checker finds serializability anomalies in a simulation under snapshot isolation", async () => {
+  for (let seed = 2; seed < 12; seed++) {
+    if ((await simulateMixed(seed, "snapshot")).anomalies.length > 0) return;
+  }
+  assert.fail("no seed has an anomaly");
+});
+
 test(
   "Elle and the replay checker both find serializability anomalies in a simulation under snapshot isolation",
   options,
   async () => {
-    await using elle = new Elle(path);
+    await using elle = startElle();
     const results = new CheckerResults();
     for (let seed = 2; seed < 12 && !results.elleAnomalies.includes("G2-item"); seed++) {
       await results.add(elle, await simulateMixed(seed, "snapshot"));
@@ -124,8 +135,7 @@ async function runOnCluster(
   assert.ok(split && merge && transferLeader);
   await using client = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
   await using secondClient = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
-  // Without Go, only the replay checks the history. The simulated tests are then reported as skipped.
-  await using elle = program.state === "built" ? new Elle(path) : undefined;
+  await using elle = startElle();
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
   const results = new CheckerResults();
   const faults = { kills: 0, transfers: 0, merges: 0 };
