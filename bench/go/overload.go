@@ -9,7 +9,6 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/pingcap/log"
@@ -49,10 +48,22 @@ func overload(pd string) {
 	for jobs := json.NewDecoder(os.Stdin); jobs.More(); {
 		var job overloadJob
 		check(jobs.Decode(&job))
+		stop, peak := make(chan struct{}), make(chan float64)
+		go func() { peak <- peakRssMb(stop) }()
 		samples := job.run(func(ctx context.Context) error { return job.call(ctx, client, runID, turn.Add(1)) })
-		var usage syscall.Rusage
-		check(syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-		check(json.NewEncoder(os.Stdout).Encode(map[string]any{"samples": samples, "peakRssMb": usage.Maxrss / 1024}))
+		close(stop)
+		check(json.NewEncoder(os.Stdout).Encode(map[string]any{"samples": samples, "peakRssMb": <-peak}))
+	}
+}
+
+func peakRssMb(stop <-chan struct{}) float64 {
+	for peak := 0.0; ; {
+		peak = max(peak, rssMb())
+		select {
+		case <-stop:
+			return peak
+		case <-time.After(100 * time.Millisecond):
+		}
 	}
 }
 

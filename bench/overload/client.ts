@@ -18,10 +18,16 @@ let turn = 0;
 for await (const line of createInterface({ input: process.stdin })) {
   const job: Job = JSON.parse(line);
   const call = callOf(job);
+  // Sampled, because `maxRSS` is inherited from the parent process.
+  let peakRss = 0;
+  const sampleRss = (): void => void (peakRss = Math.max(peakRss, process.memoryUsage.rss()));
+  const sampler = setInterval(sampleRss, 100);
   const samples = job.callers > 0
     ? await runClosedLoop(job, call)
     : await offerLoad(systemClock, { phases: job.phases, call });
-  const result: JobResult = { samples, peakRssMb: process.resourceUsage().maxRSS / 1_024 };
+  clearInterval(sampler);
+  sampleRss();
+  const result: JobResult = { samples, peakRssMb: peakRss / 2 ** 20 };
   console.log(JSON.stringify(result));
 }
 await client.close();

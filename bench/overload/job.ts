@@ -23,6 +23,6 @@ export interface Job {
 
 export interface JobResult {
   readonly samples: readonly Sample[];
-  /** The largest resident set of the process so far. */
+  /** The largest resident set during the job. */
   readonly peakRssMb: number;
 }
