@@ -51,6 +51,9 @@ export class SharedQuery<T> {
   /** Undefined until the feed has started; replaced after it fails. */
   #subscription: Subscription | undefined;
   #nextRunAt = -Infinity;
+  /** The number of subscribers that wait for a result, and when the last one stopped waiting. */
+  #waitingCount = 0;
+  #waitedAt = Infinity;
   /** Changes received during a run. They are checked once its read set is known. */
   #bufferedChanges: { readonly rows: RowChange[]; sizeBytes: number } | undefined;
 
@@ -85,13 +88,23 @@ export class SharedQuery<T> {
       await this.#feedTask;
     };
     const stopListening = signal && onAborted(signal, () => void close());
-    const next = async (): Promise<LiveResult<T>> => {
+    const waitForResult = async (): Promise<LiveResult<T>> => {
       for (;;) {
         signal?.throwIfAborted();
         if (this.#failure !== undefined) throw this.#failure.error;
         if (!this.#subscribers.has(notifier)) throw closedError();
         if (this.#result !== undefined && this.#result !== lastDelivered) return lastDelivered = this.#result;
         await notifier.wait(Infinity);
+      }
+    };
+    const next = async (): Promise<LiveResult<T>> => {
+      this.#waitingCount++;
+      if (this.#result === undefined) this.#refreshSignal.wake();
+      try {
+        return await waitForResult();
+      } finally {
+        this.#waitingCount--;
+        this.#waitedAt = this.#clock.now();
       }
     };
     return { next, close };
@@ -164,6 +177,13 @@ export class SharedQuery<T> {
       !signal.aborted;
       await this.#refreshSignal.wait(Infinity, signal)
     ) {
+      if (this.#waitingCount === 0 && this.#clock.now() - this.#waitedAt > UNREAD_MS) {
+        // Nobody reads, so drop an outdated result instead of refreshing it. The next read runs the query.
+        if (this.#needsValidation) this.#readSetIndex = undefined;
+        if (this.#readSetIndex === undefined) this.#result = undefined;
+        this.#listen();
+        continue;
+      }
       if (this.#needsValidation) await retryWithBackoff(task, () => this.#validate());
       let reason: SnapshotReason = this.#result === undefined ? "initial" : "commit";
       await retryWithBackoff(task, async () => {
@@ -227,6 +247,7 @@ function closedError(): TikvError {
   return new TikvError("closed", "The live query was closed");
 }
 
+const UNREAD_MS = 10_000;
 const MAX_PENDING_BYTES = 4 * 1024 * 1024;
 /** The approximate memory overhead per row, excluding its key and values. */
 const ROW_OVERHEAD_BYTES = 512;

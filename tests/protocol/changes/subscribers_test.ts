@@ -159,6 +159,21 @@ for (const [name, subscribe] of Object.entries(SUBSCRIBERS)) {
       }, { pipelined: { flushBytes: 1 }, timeoutMs: MINUTE_MS });
     }));
 
+  test(`${name} whose consumers stop reading cause no reads until they resume`, () =>
+    inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
+      const stuck = await startIterator(subscribe(client));
+      await put(client, ["k/a"], "1");
+      await sleep(11_000);
+      const reads = countReads(cluster);
+      for (const value of ["2", "3"]) await Promise.all([put(client, ["k/a"], value), sleep(1_000)]);
+      await client.transaction((txn) => txn.delete("k/a"));
+      await sleep(1_000);
+      assert.equal(countReads(cluster), reads);
+      assert.equal((await stuck.next()).value.value, false);
+      await put(client, ["k/a"], "4");
+      assert.equal((await stuck.next()).value.value, true);
+    }));
+
   test(`${name} whose consumers stop reading do not block GC, and resume with the latest state`, () =>
     inVirtualTime({ stores: 1 }, async ({ client, sleep }) => {
       const stuck = await startIterator(subscribe(client));
