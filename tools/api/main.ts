@@ -29,10 +29,11 @@ async function writeReport(
 ): Promise<string[]> {
   const { exports } = JSON.parse(await readFile(join(root, "deno.json"), "utf8"));
   const report = new Map<string, string>();
-  for (const [name, input] of reportOf(root, exports)) {
-    const format = (): string =>
+  for (const [name, text] of reportOf(root, exports)) {
+    const format = (input: string): string =>
       execFileSync(Deno.execPath(), ["fmt", "-"], { cwd: ROOT, input, encoding: "utf8" });
-    report.set(name, name.endsWith(".ts") ? format() : input);
+    // Nested conditional types need two passes to reach the form that `deno fmt --check` accepts.
+    report.set(name, name.endsWith(".ts") ? format(format(text)) : text);
   }
   return await syncFolder(folder, report, options);
 }

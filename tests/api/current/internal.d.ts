@@ -230,7 +230,8 @@ export type ResponseOf<C extends CommandName> = ReturnType<Descriptors[C]["decod
 export type Upgrades = readonly ((old: never) => unknown)[];
 export type CheckedUpgrades<U, I> = U extends readonly [...unknown[], (old: never) => infer R]
   ? unknown extends R ? Upgrades
-  : [CanBe<R, I>] extends [false] ? readonly [...Upgrades, (old: never) => I] : unknown
+  : [CanBe<R, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
+  : unknown
   : unknown;
 export interface ListenTlsOptions extends Pick<TransportTlsMaterial, "ca" | "cert" | "key"> {
   readonly requireClientCertificate?: boolean | undefined;
@@ -368,7 +369,8 @@ export interface RolledBackState {
   readonly cause: unknown;
 }
 export type CanBe<R, I> = [R] extends [I] ? true
-  : R extends PromiseLike<unknown> ? false : R extends object ? I extends object ? false extends {
+  : R extends PromiseLike<unknown> ? false
+  : R extends object ? I extends object ? false extends {
         [N in keyof R & keyof I]: Overlaps<R[N], I[N]>;
       }[keyof R & keyof I] ? false
       : true
