@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Goodput against offered load, for this client in each runtime and for client-go.
 
+import { execFileSync } from "node:child_process";
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -87,7 +88,13 @@ for (const stores of storeCounts) {
     }
   }
 }
-if (options.plot !== undefined) writeFileSync(options.plot, plot(points));
+if (options.plot !== undefined) {
+  const input = plot(points);
+  writeFileSync(
+    options.plot,
+    execFileSync(Deno.execPath(), ["fmt", "--ext", "svg", "-"], { input, cwd: ROOT }),
+  );
+}
 
 async function measure(client: BenchProcess, stores: number): Promise<void> {
   const run = (job: Pick<Job, "callers" | "phases">): Promise<JobResult> =>

@@ -21,6 +21,7 @@ export function plot(points: readonly Point[]): string {
   const loads = [...new Set(points.map(({ offered }) => offered))].sort((a, b) => a - b);
   const [minLog, maxLog] = [Math.log(loads[0] ?? 1), Math.log(loads.at(-1) ?? 1)];
   const maxGoodput = Math.max(1.1, ...points.map(({ goodput }) => goodput));
+  const ticks = Array.from({ length: Math.floor(maxGoodput * 5) + 1 }, (_, index) => index / 5);
   const x = (load: number): number =>
     Math.round(PANEL.width * (Math.log(load) - minLog) / (maxLog - minLog || 1));
   const y = (goodput: number): number => Math.round(PANEL.height * (1 - goodput / maxGoodput));
@@ -31,7 +32,7 @@ export function plot(points: readonly Point[]): string {
     `<g transform="translate(${PANEL.left + index * PANEL.pitch} ${PANEL.top})">`,
     ...[
       `<text x="${PANEL.width / 2}" y="-14" font-weight="bold">${cluster}</text>`,
-      ...[0, 0.2, 0.4, 0.6, 0.8, 1].flatMap((tick) => [
+      ...ticks.flatMap((tick) => [
         `<path d="M0 ${y(tick)}h${PANEL.width}" stroke="#e5e7eb" />`,
         `<text x="-8" y="${y(tick) + 4}" text-anchor="end">${tick}</text>`,
       ]),
