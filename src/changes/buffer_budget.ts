@@ -17,7 +17,7 @@ export interface BufferOwner {
  * limit, the readers with the largest backlogs give way.
  */
 export class BufferBudget {
-  readonly owners = new Set<BufferOwner>();
+  readonly owners: Set<BufferOwner> = new Set();
   #usedBytes = 0;
   /** The usage at which `enforce()` next compares it with the limit. */
   #checkAtBytes = MIN_LIMIT_BYTES;

@@ -28,7 +28,7 @@ export type SnapshotReason = "initial" | "commit" | "poll";
 export class FeedHub {
   readonly timers: AlignedTimers;
   readonly commits: CommitIndex;
-  readonly bufferBudget = new BufferBudget();
+  readonly bufferBudget: BufferBudget = new BufferBudget();
   /** Each reason has a separate limit, so that polls of a stalled region do not delay other reads. */
   readonly #readSemaphores: Readonly<Record<SnapshotReason, Semaphore>> = {
     initial: new Semaphore(MAX_READS),

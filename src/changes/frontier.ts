@@ -33,7 +33,7 @@ export class KeySpan {
   /** Ends the backoff. */
   retryTimer: Timer | undefined;
   /** When `ts` last advanced, or else when the span left the queue for the first time since its start or pause. */
-  advancedAt = Infinity;
+  advancedAt: number = Infinity;
   /** Whether the span was split off at a region boundary, and has not been looked up since. */
   isRemainder = false;
   /** The last failure; cleared when `ts` advances. */

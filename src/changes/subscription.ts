@@ -153,7 +153,7 @@ export class Subscription {
 }
 
 class SharedFeed {
-  readonly members = new Map<Subscription, SubscriptionListener>();
+  readonly members: Map<Subscription, SubscriptionListener> = new Map();
   readonly started: Promise<ProgressSource>;
   resolvedTs = 0n;
   readonly #abortController = new AbortController();

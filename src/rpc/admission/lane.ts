@@ -100,7 +100,7 @@ export class Permit implements Sample, Queued, HeapEntry, AbortListener, Waiting
    * Calls `onTurn` once: with an error, or without one when the request has a place in the window.
    * @param maxWaitMs after this time the error is a `timeout`, on which the caller tries another replica
    */
-  wait(onTurn: (error?: RpcError) => void, maxWaitMs = Infinity): void {
+  wait(onTurn: (error?: RpcError) => void, maxWaitMs: number = Infinity): void {
     this.onTurn = onTurn;
     this.#lane.enqueue(this, maxWaitMs);
   }

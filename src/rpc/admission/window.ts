@@ -49,9 +49,9 @@ class Latency {
 }
 
 export class CongestionWindow {
-  size = Infinity;
+  size: number = Infinity;
   /** The time of the latest late response. */
-  lateAt = -Infinity;
+  lateAt: number = -Infinity;
   readonly #reads = new Latency();
   readonly #writes = new Latency();
   #shrunkAt = -Infinity;
