@@ -180,7 +180,7 @@ export async function upload(
   await mkdir(offsite, { recursive: true });
   for (const name of (await readdir(directory)).sort()) {
     if (name.startsWith(".") || !isCopied(name)) continue;
-    const force = /^(?:tail|manifest\.json)/.test(name);
+    const force = !/^(?:log|snapshot).*\.tikvseg$/.test(name);
     await cp(join(directory, name), join(offsite, name), { recursive: true, force });
   }
 }

@@ -3,7 +3,7 @@
 // module; TIKV_RCLONE names another binary.
 
 import assert from "node:assert/strict";
-import { mkdir, readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
@@ -14,6 +14,7 @@ import { poll } from "../../tools/cluster/poll.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 import {
   assertExit,
+  flipBit,
   startBackupFixture,
   startCli,
   stateOf,
@@ -99,6 +100,7 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   }
   await using backup = await startCli([...fixture.connectArgs, "backup", directory]);
   await untilRestorable(directory, await fixture.write({ "a/0": "0" }), backup);
+  await shell("mkdir image && cp -p orders.backup/* image");
   let isWriting = true;
   const writer = (async (): Promise<void> => {
     for (let at = 0; isWriting; at++) {
@@ -121,8 +123,15 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
     await writer;
   }
   await backup.kill();
+  // No later cron run may harm the copy: not from an image with a shorter tail and damaged files,
   await rm(directory, { recursive: true });
-  // The next cron run must not erase the copy.
+  await rename(join(home, "image"), directory);
+  for (const name of await readdir(directory)) {
+    if (/^(?:log|snapshot)-/.test(name)) await flipBit(join(directory, name), 0.5);
+  }
+  await shell(upload);
+  // nor from an empty directory.
+  await rm(directory, { recursive: true });
   await mkdir(directory);
   await shell(upload);
 
@@ -139,4 +148,13 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   );
   assertExit(await tikv(...fixture.connectArgs, "backup", directory, "--once"), 0);
   assertExit(await tikv("backup", "verify", directory), 0);
+
+  // The last log of format 1 grew in place, so an existing copy can have only its beginning.
+  const format1 = join(home, "old.backup");
+  await cp(join(ROOT, "tests/compat/backup_1/backup"), format1, { recursive: true });
+  await shell(`cp -r old.backup short && truncate -s 1 short/*.tikvlog && touch -t 202001010000 short/*
+    rclone copy short offsite:old
+    ${upload.replaceAll("orders", "old")}
+    rclone copy offsite:old fetched`);
+  assertExit(await tikv("backup", "verify", join(home, "fetched")), 0);
 });
