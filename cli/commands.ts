@@ -178,11 +178,12 @@ const COMMAND_DEFINITIONS = {
   "backup status": {
     summary: "Show the lag of a backup in seconds",
     details:
-      "Exits with 1 if nothing is restorable, a needed file is missing, the lag exceeds --max-lag, the log has a recent gap, the checkpoint is in the future, or the directory has several histories.",
+      "Exits with 1 if the backup is empty or not restorable, a file is missing, the lag exceeds --max-lag, the log has a recent gap, the checkpoint is in the future, or the directory has several histories.",
     operands: "DIR",
     options: {
       "max-lag DURATION": "The largest acceptable lag (default: any)",
       "gap-alarm DURATION": "Fail this long after a gap (default: 1d; at most 7d after retention)",
+      "allow-empty": "Accept a backup of a range that has no data",
       ...HISTORY_OPTION,
       "json": "Print JSON",
     },
@@ -224,7 +225,7 @@ const COMMAND_DEFINITIONS = {
   "restore": {
     summary: "Restore a backup to a point in time and verify it",
     details:
-      "Restores the whole backup unless a range selects part of it. The target range must be empty. A time can include commits of the next 50 ms or so; a timestamp is exact.",
+      "Restores the whole backup unless a range selects part of it. The target range must be empty. A time can include commits of the next 50 ms, or more under load; a timestamp is exact.",
     operands: "DIR",
     options: {
       "until TIME": "ISO 8601 time with zone, age such as 10m, timestamp, or latest (required)",

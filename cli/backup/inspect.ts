@@ -13,6 +13,7 @@ import { type Catalog, formatChoice, openHistories, readHistories } from "./cata
 import { checkFileSizes, verifyFiles } from "./files.ts";
 import { formatGap, gapsAfter, UNCONFIRMED_WARNING } from "./gaps.ts";
 import { type BackupFile, countEntries, filesOf, type Gap, type Manifest, totalBytesOf } from "./manifest.ts";
+import { MANIFEST_FILE } from "./names.ts";
 import { formatOmission } from "./omissions.ts";
 import {
   filesOfChain,
@@ -33,6 +34,7 @@ export async function listBackup(args: CommandLine, print: Print): Promise<numbe
   const windows = restorableWindows(withoutCorruptFiles(manifest, corruptions));
   const unconfirmed = unconfirmedWindows(manifest, windows);
   for (const { message } of corruptions.values()) warn(message);
+  warnIfEmpty(manifest);
   if (args.isJson) {
     const gaps = gapsToJson(manifest);
     await print(
@@ -100,10 +102,15 @@ export async function backupStatus(args: CommandLine, print: Print): Promise<num
     gap.toTs > snapshotTs || Math.max(0, ageOf(gap.toTs)) < gapAlarmMs
   )
     .map((gap) => formatGap(gap, manifest));
-  const problems = [
-    ...choice,
-    ...[...sizeErrors, catalog.tailError].flatMap((error) => error?.message ?? []),
-  ];
+  const lostFiles = [...catalog.corruptions].filter(([name]) => name !== MANIFEST_FILE);
+  const fileErrors = [...sizeErrors, ...lostFiles.map(([, corruption]) => corruption)];
+  const problems = [...choice, ...new Set(fileErrors.map(({ message }) => message))];
+  if (lostFiles.length > 0 && sizeErrors.length === 0 && catalog.tailError === undefined) {
+    problems.push("Put the files back from a copy, or accept their loss with tikv backup rebuild");
+  }
+  if (isEmpty(manifest) && args.values["allow-empty"] !== true) {
+    problems.push(`The backup is empty: ${formatEmptyHint(manifest)}, or pass --allow-empty`);
+  }
   if (lagMs === undefined) problems.push(NOTHING_RESTORABLE_MESSAGE);
   else if (lagMs > maxLagMs) problems.push("The lag exceeds --max-lag");
   const leadMs = -ageOf(latestTs(manifest));
@@ -146,6 +153,7 @@ export async function backupStatus(args: CommandLine, print: Print): Promise<num
 export async function verifyBackup(args: CommandLine, print: Print): Promise<number> {
   const { catalog, choice, histories } = await openCatalog(args);
   const { manifest } = catalog;
+  warnIfEmpty(manifest);
   const files = filesOf(manifest);
   const readErrors = await verifyFiles(catalog, files);
   // A running backup may have deleted files for retention during the verification.
@@ -210,11 +218,13 @@ export function formatEntryCounts(manifest: Manifest): string {
 
 /** An empty backup is valid, but more often the result of a wrong keyspace or prefix. */
 export function warnIfEmpty(manifest: Manifest): void {
-  if (!isEmpty(manifest)) return;
-  warn(
-    `the backup is empty: ${formatRange(manifest.range)} in ${formatScope(manifest)} has no data; ` +
-      "check the keyspace and the range",
-  );
+  if (isEmpty(manifest)) warn(`the backup is empty: ${formatEmptyHint(manifest)}`);
+}
+
+function formatEmptyHint(manifest: Manifest): string {
+  return `${formatRange(manifest.range)} in ${
+    formatScope(manifest)
+  } has no data; check the keyspace and the range`;
 }
 
 function isEmpty(manifest: Manifest): boolean {
@@ -229,7 +239,6 @@ async function openCatalog(
   const histories = await openHistories(args);
   const [catalog] = histories;
   for (const warning of catalog.warnings) warn(warning);
-  warnIfEmpty(catalog.manifest);
   return {
     catalog,
     choice: formatChoice(histories, `Pass --history to choose one; this report is for ${catalog.id}`),

@@ -2,7 +2,8 @@
 // What the operator is told: gaps, empty backups, clocks, and what a command deletes.
 
 import assert from "node:assert/strict";
-import { readdir } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
+import { join } from "node:path";
 import { test } from "node:test";
 import { formatTime } from "../../../cli/args/duration.ts";
 import { timestampOf } from "../../../mod.ts";
@@ -33,16 +34,32 @@ test("status fails after a detected loss, even when retention has deleted that t
   assertExit(await tikv(...status, "--gap-alarm", "0s"), 0);
 });
 
+test("status fails on a lost file that a later snapshot does not need, until a rebuild", async () => {
+  await using fixture = await startBackupFixture();
+  const { directory } = fixture;
+  assertExit(await fixture.backup(), 0);
+  await fixture.write({ "a/1": "1" });
+  assertExit(await fixture.backup("--snapshot"), 0);
+  await rm(join(directory, (await readManifest(directory)).logs[0]?.name ?? assert.fail()));
+  assertExit(await fixture.backup(), 0);
+  assertExit(await tikv("backup", "status", directory), 1, /log-.* is missing\n.*tikv backup rebuild/);
+  await tikvOk("backup", "rebuild", directory);
+  assertExit(await tikv("backup", "status", directory), 0);
+});
+
 test("an empty backup is flagged, and replacing data with it needs --allow-empty", async () => {
   await using fixture = await startBackupFixture();
   const warning = /warning: the backup is empty: prefix "a\/"/;
   assertExit(await fixture.backup(), 0, warning);
-  for (const command of ["status", "list", "verify"]) {
+  for (const command of ["list", "verify"]) {
     assertExit(await tikv("backup", command, fixture.directory), 0, warning);
   }
-  assert.match(
-    await tikvOk("backup", "status", fixture.directory, "--json"),
-    /"entries":0,"changes":0,"isEmpty":true/,
+  const status = ["backup", "status", fixture.directory];
+  assertExit(await tikv(...status), 1, /The backup is empty: prefix "a\/".*--allow-empty/);
+  assertExit(
+    await tikv(...status, "--allow-empty", "--json"),
+    0,
+    /^(?![^]*warning).*"entries":0,"changes":0,"isEmpty":true/,
   );
   assertExit(await fixture.restore("latest", "--replace"), 0);
   await fixture.write({ "a/1": "1", "a/2": "2" });
