@@ -178,7 +178,7 @@ const COMMAND_DEFINITIONS = {
   "backup status": {
     summary: "Show the lag of a backup in seconds",
     details:
-      "Exits with 1 if the backup is empty or not restorable, a file is missing, the lag exceeds --max-lag, the log has a recent gap, the checkpoint is in the future, or the directory has several histories.",
+      "Exits with 1 if the backup is empty or not restorable, a file is missing, the lag exceeds --max-lag, the log has a recent gap or could not be confirmed, the checkpoint is in the future, or the directory has several histories.",
     operands: "DIR",
     options: {
       "max-lag DURATION": "The largest acceptable lag (default: any)",

@@ -13,7 +13,7 @@ import { type Catalog, formatChoice, openHistories, readHistories } from "./cata
 import { checkFileSizes, verifyFiles } from "./files.ts";
 import { formatGap, gapsAfter, UNCONFIRMED_WARNING } from "./gaps.ts";
 import { type BackupFile, countEntries, filesOf, type Gap, type Manifest, totalBytesOf } from "./manifest.ts";
-import { MANIFEST_FILE } from "./names.ts";
+import { isFormat1, MANIFEST_FILE } from "./names.ts";
 import { formatOmission } from "./omissions.ts";
 import {
   filesOfChain,
@@ -107,6 +107,12 @@ export async function backupStatus(args: CommandLine, print: Print): Promise<num
   const problems = [...choice, ...new Set(fileErrors.map(({ message }) => message))];
   if (lostFiles.length > 0 && sizeErrors.length === 0 && catalog.tailError === undefined) {
     problems.push("Put the files back from a copy, or accept their loss with tikv backup rebuild");
+  }
+  if (hasFailedConfirmation(manifest)) {
+    problems.push(
+      "The latest snapshot could not be compared with the log, so a loss would go unnoticed: " +
+        "check the space in TMPDIR, run tikv backup verify, and take another with --snapshot",
+    );
   }
   if (isEmpty(manifest) && args.values["allow-empty"] !== true) {
     problems.push(`The backup is empty: ${formatEmptyHint(manifest)}, or pass --allow-empty`);
@@ -230,6 +236,13 @@ function formatEmptyHint(manifest: Manifest): string {
 function isEmpty(manifest: Manifest): boolean {
   const { entries, changes } = countEntries(manifest);
   return manifest.snapshots.length > 0 && entries + changes === 0;
+}
+
+/** Whether the latest snapshot is unconfirmed although the log leads to it. Format 1 confirmed none. */
+function hasFailedConfirmation(manifest: Manifest): boolean {
+  const [latest, snapshots] = [manifest.snapshots.at(-1), manifest.snapshots.slice(0, -1)];
+  return latest !== undefined && !latest.isConfirmed && !isFormat1(latest.name) &&
+    findChain({ ...manifest, snapshots }, latest.ts) !== undefined;
 }
 
 /** Opens the newest history. If there are others, `choice` has the lines that list them. */

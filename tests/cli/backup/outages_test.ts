@@ -76,6 +76,9 @@ test("a full temporary directory leaves a snapshot unconfirmed, and the log cont
     26,
     false,
   ]]);
+  assertExit(await tikv("backup", "status", directory), 1, /could not be compared with the log.*TMPDIR/);
+  assertExit(await fixture.backup("--snapshot"), 0);
+  assertExit(await tikv("backup", "status", directory), 0);
 });
 
 test("a feed that cannot spill to the temporary directory uses the backup directory", async () => {
