@@ -38,6 +38,8 @@ export class LogTail {
   readonly #stop = new AbortController();
   #pollAt = Infinity;
   #trimCheckAt: number;
+  /** The entry that the last poll found before it was readable. */
+  #upcoming: string | undefined;
 
   /** The tail is in `tails`, the client's tails by log ID, until its last waiter leaves. */
   constructor(log: LogLocation, tails: Map<string, LogTail>) {
@@ -89,14 +91,24 @@ export class LogTail {
       waiters.reduce((min, waiter) => Math.min(min, waiter[field]), Infinity);
     const pollMs = least("pollMs");
     const snapshot = await this.#log.client.snapshot({ signal: this.#stop.signal });
-    const [key] = await snapshot.sub(this.#log.prefix)
-      .scanKeys(positionRange(earliestPosition(waiters), LAST_POSITION), { limit: 1 }).toArray();
-    const dueMs = key === undefined ? Infinity : msUntilReadable(positionOf(key), snapshot.ts);
+    const startedAt = this.#clock.now();
+    const isDue = this.#upcoming !== undefined && msUntilReadable(this.#upcoming, snapshot.ts) === 0;
+    const next = isDue ? this.#upcoming : await this.#findNext(snapshot, waiters);
+    const dueMs = next === undefined ? Infinity : msUntilReadable(next, snapshot.ts);
+    this.#upcoming = dueMs === 0 ? undefined : next;
     // Without a later entry, only the trim marker shows that entries were appended and trimmed between polls.
     if (dueMs === 0 || this.#clock.now() >= this.#trimCheckAt) await this.#deliver(snapshot, waiters);
+    // The window and the deadline count from the snapshot, so a slow store must not postpone them.
+    const elapsedMs = this.#clock.now() - startedAt;
     const idleMs = Math.min(least("windowMs"), 1_000 * this.#tails.size / MAX_POLLS_PER_SECOND);
-    this.#pollWithin(dueMs === 0 ? pollMs : Math.max(pollMs, idleMs));
-    if (dueMs > 0) this.#pollWithin(dueMs + Math.min(pollMs, 2 * TSO_STEP_MS));
+    this.#pollWithin(dueMs === 0 ? pollMs : Math.max(pollMs, idleMs - elapsedMs));
+    if (dueMs > 0) this.#pollWithin(dueMs + Math.min(pollMs, 2 * TSO_STEP_MS) - elapsedMs);
+  }
+
+  async #findNext(snapshot: Snapshot, waiters: readonly Waiter[]): Promise<string | undefined> {
+    const [key] = await snapshot.sub(this.#log.prefix)
+      .scanKeys(positionRange(earliestPosition(waiters), LAST_POSITION), { limit: 1 }).toArray();
+    return key && positionOf(key);
   }
 
   /** Reads pages until each of the waiters has one, or is at the end of the log. */

@@ -117,6 +117,7 @@ export interface Log<V extends Codec<unknown>> {
   /**
    * Returns the exact point at which the log continues a snapshot: apply `entries` to the state read from the
    * snapshot, then follow after `position`. Waits for up to one window. Call it before GC passes the snapshot.
+   * If it throws a `LogDecodeError` or `LogTrimmedError`, start again from a new snapshot.
    */
   handover(client: LogClient, options: LogHandoverOptions): Promise<LogHandover<ValueOut<V>>>;
 

@@ -84,6 +84,34 @@ test("log: an entry that commits at the end of its window is delivered within po
     await follower.return?.();
   }));
 
+test("log: on a slow store, an entry that a poll has found is delivered one scan after its deadline", () =>
+  inVirtualTime({ stores: 1 }, async ({ client, clock, cluster }) => {
+    const slow = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 3_000 });
+    await client.transaction((txn) => slow.in(txn).append("x"));
+    cluster.faults.add({ method: "KvScan" }, fault.delay(300));
+    const follower = slow.follow(client, { pollMs: 1_500 })[Symbol.asyncIterator]();
+    const delayMs = -physicalMsOf((await follower.next()).value.ts) + clock.wallNow();
+    assert.ok(delayMs <= 300 + 110, `${delayMs} ms`);
+    await follower.return?.();
+  }));
+
+test("log: a slow store does not stretch the polls of idle logs beyond the window", () =>
+  inVirtualTime({ stores: 1 }, async (fixture) => {
+    const quick = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 100 });
+    const { client, counts } = await openCounting(fixture);
+    const followers = Array.from({ length: 100 }, (_, tenant) => {
+      const follower = quick.follow(client, { within: `t/${tenant}/`, pollMs: 10 })[Symbol.asyncIterator]();
+      void follower.next();
+      return follower;
+    });
+    fixture.cluster.faults.add({ method: "KvScan" }, fault.delay(60));
+    await fixture.sleep(500);
+    counts.clear();
+    await fixture.sleep(1_000);
+    assert.equal(counts.get("KvScan"), 1_000);
+    await Promise.all(followers.map((follower) => follower.return?.()));
+  }));
+
 test("log: followers of one log keep their own position, signal and bytes", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const bytes = defineLog({ prefix: "log/", value: codec.bytes });
