@@ -20,7 +20,9 @@ import type { StandardSchema } from "./standard_schema.ts";
  */
 export function json<I, O, U extends Upgrades | [] = Upgrades>(
   schema: StandardSchema<I, O>,
-  options?: SchemaOptions<O> & { readonly upgrades?: U & CheckedUpgrades<U, NoInfer<I>> | undefined },
+  options?: SchemaOptions<O> & {
+    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
+  },
 ): SchemaCodec<I, O>;
 /**
  * Encodes values as UTF-8 JSON.

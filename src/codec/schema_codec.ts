@@ -32,14 +32,16 @@ export type Upgrades = readonly ((old: never) => unknown)[];
  * Requires that the last of the upgrades `U` can return the schema's input `I`. An upgrade may describe only
  * the fields that it uses, so absent and wider fields pass.
  */
-export type CheckedUpgrades<U, I> = U extends readonly [...unknown[], (old: never) => infer R]
-  ? unknown extends R ? Upgrades
-  : [CanBe<R, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
-  : unknown
+export type CheckedUpgrades<U, I> = unknown extends LastResult<U> ? Upgrades
+  : [CanBe<LastResult<U>, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
   : unknown;
+
+/** A separate type, because `infer` in the condition above would reject a list of a generic type. */
+type LastResult<U> = U extends readonly [...unknown[], (old: never) => infer R] ? R : unknown;
 
 /** False only if no value of `R` is an `I`, judging by the top-level fields. */
 type CanBe<R, I> = [R] extends [I] ? true
+  : [I] extends [R] ? true
   : R extends PromiseLike<unknown> ? false
   : R extends object
     ? I extends object

@@ -15,7 +15,9 @@ import type { StandardSchema } from "./standard_schema.ts";
 /** Like `json(schema)`, in the structured format, which preserves types such as `Date` and `bigint`. */
 export function structured<I, O, U extends Upgrades | [] = Upgrades>(
   schema: StandardSchema<I, O>,
-  options?: SchemaOptions<O> & { readonly upgrades?: U & CheckedUpgrades<U, NoInfer<I>> | undefined },
+  options?: SchemaOptions<O> & {
+    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
+  },
 ): SchemaCodec<I, O>;
 /**
  * Encodes JSON types plus `undefined`, `bigint`, `NaN`, infinities, -0, `Date`, `Map`, `Set`, `RegExp`,

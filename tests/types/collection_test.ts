@@ -151,3 +151,13 @@ function checkGenericUpgrades<I, O>(
   codec.json(schema, options);
 }
 void checkGenericUpgrades;
+
+function checkUpgradeList<U extends readonly ((old: never) => unknown)[]>(
+  schema: StandardSchema<string>,
+  upgrades: U,
+): void {
+  codec.json(schema, { upgrades });
+  codec.structured(schema, { upgrades: [...upgrades, (old: NonNullable<unknown>) => old] });
+  codec.json(schema, { upgrades: [] });
+}
+void checkUpgradeList;
