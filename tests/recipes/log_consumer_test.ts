@@ -55,6 +55,34 @@ await clock.run((async () => {
   assert.equal(await trim(client), 0);
   await processBatch(client, "slow", () => {});
   assert.equal(await trim(client), 100);
+
+  // An order commits, and its entry becomes readable, after the consumer's transaction began.
+  let attempts = 0;
+  const starved = (callback) => client.transaction(async (txn) => {
+    if (attempts++ === 0) {
+      await client.transaction((txn) => (txn.put("order/late", "x"), orders.in(txn).append({ item: "late" })));
+      await sleep(1_100);
+    }
+    return await callback(txn);
+  });
+  const seen = [];
+  const readOrder = async (txn, { value }) => seen.push(await txn.has("order/" + value.item));
+  const slowClient = new Proxy(client, {
+    get: (_, name) => name === "transaction" ? starved : client[name]?.bind?.(client) ?? client[name],
+  });
+  await processBatch(slowClient, "count", readOrder);
+  await processBatch(client, "count", readOrder);
+  assert.deepEqual(seen, [true]);
+
+  // The log is trimmed past a consumer, and ends with a malformed entry.
+  const [last] = await orders.read(client, { reverse: true, limit: 1 });
+  await orders.trim(client, { through: last.position });
+  await client.transaction((txn) => malformed.in(txn).append("{"));
+  await sleep(1_100);
+  while (await processBatch(client, "slow", () => assert.fail()));
+  assert.equal(await lagMs(client, "slow"), 0);
+  const gaps = await (await client.snapshot()).sub("dead/slow/", { value: codec.utf8 }).scan({}).toArray();
+  assert.deepEqual(gaps.map(({ value }) => value), ["trimmed", "{"]);
   await Promise.all(clients.map((client) => client.close()));
   await cluster.close();
 })(), 600_000);
