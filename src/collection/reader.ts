@@ -34,10 +34,10 @@ import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
  */
 export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements EntryReader<K, V> {
   readonly #view: ReaderLike<K, V>;
-  readonly #onRead: (() => void) | undefined;
+  readonly #onRead: OnRead<K> | undefined;
 
-  /** `root` is the byte view to which the layout's keys are relative. `onRead` is called for each read. */
-  constructor(root: ReaderLike, layout: Layout<K, V>, onRead?: () => void) {
+  /** `root` is the byte view to which the layout's keys are relative. */
+  constructor(root: ReaderLike, layout: Layout<K, V>, onRead?: OnRead<K>) {
     this.#onRead = onRead;
     const { prefix, coding: { keys: key, values: value }, specs } = layout;
     this.#view = root.sub<K, V>(prefix, { key, value });
@@ -55,11 +55,13 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
-    return this.#entries.get(key, options);
+    this.#onRead?.({ key });
+    return this.#view.get(key, options);
   }
 
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean> {
-    return this.#entries.has(key, options);
+    this.#onRead?.({ key });
+    return this.#view.has(key, options);
   }
 
   batchGet(
@@ -81,6 +83,9 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return countKeys(this.#entries, range, options);
   }
 }
+
+/** Called for each read, with the key if it reads a single record. */
+type OnRead<K extends KeyCodec<unknown>> = (record?: { readonly key: KeyIn<K> }) => void;
 
 type AnyIndex = (value: never) => TupleItem | undefined;
 

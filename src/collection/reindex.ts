@@ -72,11 +72,6 @@ export async function migrate(
       `Some records of "${layout.name}" cannot be migrated; migrate() returns them in "skipped"`,
     );
   }
-  if (result.droppedFields !== undefined && job.dryRun !== true) {
-    getInternals(client).warn(
-      `migrate() of "${layout.name}" dropped the fields ${JSON.stringify(result.droppedFields)}`,
-    );
-  }
   return result;
 }
 
@@ -109,6 +104,7 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
     skipped: [] as SkippedRecord[],
   };
   const [droppedFields, warnings] = [new Set<string>(), new Set<string>()];
+  let fieldDepths = new Map<string, number>();
   const jobName = `${shouldReencode ? "migrate()" : "reindex()"} of "${layout.name}"${
     dryRun ? " (dry run)" : ""
   }`;
@@ -124,7 +120,7 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
         const txn = root.sub(viewPrefix, BYTES);
         const savepoint = dryRun ? txn.savepoint() : undefined;
         const plan = new WritePlan(txn, new Layout(layout, txn));
-        const page = await repair({ plan, shouldReencode, reservations, droppedFields, dropIndexes }, keys);
+        const page = await repair({ plan, shouldReencode, reservations, fieldDepths, dropIndexes }, keys);
         if (savepoint !== undefined) txn.rollbackTo(savepoint);
         else if (page.changed.size > 0) await txn.lock([...page.changed].map((id) => layout.keyOf(id)));
         return page;
@@ -148,7 +144,13 @@ async function runReindex(layout: AnyLayout, client: TransactionRunner, job: Job
       page.failures.push({ id: lastKey.subarray(prefix.length), reason: String(error) });
     }
     for (const entry of page.added) reservations?.add(entry);
-    for (const field of page.droppedFields) if (droppedFields.size < MAX_NAMES) droppedFields.add(field);
+    fieldDepths = page.fieldDepths ?? fieldDepths;
+    const newFields = [...page.droppedFields].filter((field) => !droppedFields.has(field))
+      .slice(0, MAX_NAMES - droppedFields.size);
+    for (const field of newFields) droppedFields.add(field);
+    if (newFields.length > 0 && !dryRun) {
+      page.warnings.add(`dropped the fields ${JSON.stringify(newFields)}`);
+    }
     for (const warning of page.warnings) {
       if (warnings.has(warning) || warnings.size === MAX_NAMES) continue;
       warnings.add(warning);

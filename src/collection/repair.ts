@@ -2,9 +2,9 @@
 // The transactions of reindex() and migrate(). Each locks the records whose entries it changes, because a
 // writer with another codec writes different index keys and would not conflict on them.
 
-import { entriesIn, hasEntry, type IndexEntry } from "./layout.ts";
+import { entriesIn, hasEntry, type IndexEntry, type IndexSpec } from "./layout.ts";
 import type { UniqueKeyReservations } from "./reservations.ts";
-import { formatError, planRewrite } from "./rewrite.ts";
+import { findNested, formatError, planRewrite } from "./rewrite.ts";
 import { StoredRecord } from "./stored_record.ts";
 import type { WritePlan } from "./write_plan.ts";
 
@@ -12,8 +12,8 @@ export interface RepairContext {
   readonly plan: WritePlan;
   /** Whether to re-encode each record with the current codec. */
   readonly shouldReencode: boolean;
-  /** The fields that the records of earlier pages have lost. */
-  readonly droppedFields: ReadonlySet<string>;
+  /** The state of `findNested()` after the earlier pages. */
+  readonly fieldDepths: ReadonlyMap<string, number>;
   readonly dropIndexes: readonly string[];
   /** Set only in a dry run. */
   readonly reservations: UniqueKeyReservations | undefined;
@@ -32,6 +32,7 @@ export class PageResult {
     duplicate?: IndexEntry;
   }[] = [];
   readonly droppedFields = new Set<string>();
+  fieldDepths: Map<string, number> | undefined;
   /** Warnings about data that may belong to another collection. */
   readonly warnings = new Set<string>();
   /** The IDs of the records whose index entries changed. */
@@ -64,16 +65,17 @@ export async function repairRecords(
   };
   return await plan.run(() => {
     const page = new PageResult();
-    for (
-      const { old, old: { id }, newValue, error, derived, droppedFields = [], parentIds = [] } of targets
-    ) {
+    // No short circuit, so that one batch loads all parents.
+    const hasParent = (parentIds: readonly Uint8Array[] = []): boolean =>
+      parentIds.filter((parent) => plan.get(layout.keyOf(parent)) !== undefined).length > 0;
+    const losses = targets.map(({ old: { id }, droppedFields: fields = [], parentIds = [] }) => (
+      { id, fields, depth: parentIds.length, hasParent: hasParent(parentIds) }
+    ));
+    const nested = findNested(losses, page.fieldDepths = new Map(context.fieldDepths));
+    for (const { old, old: { id }, newValue, error, derived, droppedFields = [], parentIds } of targets) {
       page.scanned++;
-      const isNested = parentIds.filter((parent) => plan.get(layout.keyOf(parent)) !== undefined).length > 0;
-      // Parents sort first, so a field that they lose too is known by now.
-      const ownFields = droppedFields.filter((field) =>
-        !context.droppedFields.has(field) && !page.droppedFields.has(field)
-      );
-      if (isNested && ownFields.length > 0) {
+      const ownFields = nested.get(id);
+      if (ownFields !== undefined) {
         page.failures.push({ id, reason: `${NESTED_REASON} ${JSON.stringify(ownFields.slice(0, 10))}` });
         continue;
       }
@@ -93,7 +95,7 @@ export async function repairRecords(
         plan.set(layout.keyOf(id), newValue);
         page.rewritten++;
         for (const field of droppedFields) page.droppedFields.add(field);
-        if (isNested) page.warnings.add(NESTED_WARNING);
+        if (hasParent(parentIds)) page.warnings.add(NESTED_WARNING);
       }
       // Two decodings of the same bytes differ, as with a random default.
       const unstable = derived.entries.filter((entry) =>
@@ -115,7 +117,10 @@ export async function repairRecords(
       for (const entry of derived.entries) {
         if (hasEntry(duplicates, entry) || hasEntry(unstable, entry)) continue;
         if (plan.has(entry)) continue;
-        if (plan.get(entry.key) !== undefined && reservations === undefined) page.removed++;
+        if (plan.get(entry.key) !== undefined) {
+          if (reservations === undefined) page.removed++;
+          if (layout.hasCustomIndexPrefix) page.warnings.add(sharedIndexWarning(entry.spec.name));
+        }
         plan.set(entry.key, entry.value);
         page.added.push(entry);
         page.changed.add(id);
@@ -136,6 +141,7 @@ export function removeStale(
     (reservations !== undefined && (!entry.spec.isUnique || reservations.isOwner(entry) === true));
   return plan.run(() => {
     const page = new PageResult();
+    const incompleteSpecs = new Map<StoredRecord, Map<IndexSpec, boolean>>();
     for (const key of keys) {
       const value = plan.get(key);
       if (value === undefined) continue;
@@ -162,15 +168,18 @@ export function removeStale(
         // only after its replacement, the entry for the current value, exists.
         if (!owner.isDecodable || (spec.isUnique && owner.hasFailure(spec))) continue;
         if (hasEntry(owner.derived.entries, { key })) continue;
-        // No short circuit, so that one batch loads all entries.
-        if (entriesIn(owner.derived.entries, spec).map(isPresent).includes(false)) continue;
+        // Computed once per record, which can have thousands of stale entries. No short circuit, so that one
+        // batch loads all entries.
+        const incomplete = incompleteSpecs.get(owner) ?? new Map<IndexSpec, boolean>();
+        incompleteSpecs.set(owner, incomplete);
+        if (!incomplete.has(spec)) {
+          incomplete.set(spec, entriesIn(owner.derived.entries, spec).map(isPresent).includes(false));
+        }
+        if (incomplete.get(spec) === true) continue;
         page.changed.add(owner.id);
-      } else if (parsedEntry !== undefined && layout.hasCustomIndexPrefix) {
-        page.warnings.add(
-          `deletes entries of ${
-            JSON.stringify(name)
-          } that have no record; if another collection has the same "indexPrefix", reindex it under its own`,
-        );
+      }
+      if (parsedEntry !== undefined && layout.hasCustomIndexPrefix) {
+        page.warnings.add(sharedIndexWarning(name));
       }
       plan.set(key, undefined);
       page.removed++;
@@ -179,8 +188,13 @@ export function removeStale(
   });
 }
 
+function sharedIndexWarning(name: string): string {
+  return `deletes entries of ${JSON.stringify(name)} that match none of its records; ` +
+    'if another collection has the same "indexPrefix", reindex it under its own';
+}
+
 const NESTED_REASON =
-  "The key extends another record's, as in a nested collection. If the record belongs here, rewrite it with update(). It would lose";
+  "The key and the fields suggest a nested collection. If the record belongs here, rewrite it with update(). It would lose";
 const NESTED_WARNING =
   "rewrites records whose keys extend another record's; check that they are not a nested collection";
 const DUPLICATE_REASON = "Another record has the same value";

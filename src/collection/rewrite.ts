@@ -4,6 +4,7 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
+import { KeyMap } from "../bytes/key_map.ts";
 import { writeCbor } from "../codec/cbor_write.ts";
 import { json } from "../codec/json.ts";
 import { isPlainObject } from "../codec/same_value.ts";
@@ -34,11 +35,46 @@ export function planRewrite(layout: AnyLayout, { id, encoded, isDecodable }: Sto
     const isStable = equalBytes(coding.encodeValue(roundTripped), newValue) ||
       equalBytes(writeCbor(roundTripped), writeCbor(value));
     if (!isStable) return { error: "The codec changes the value on each rewrite" };
-    const droppedFields = missingFields(storedValue(layout, encoded), storedValue(layout, newValue));
+    // A downgrade may omit a field that the upgrade restores.
+    const [before, stored] = [storedValue(layout, encoded), storedValue(layout, newValue)];
+    const unreadable = new Set(missingFields(before, isPlainObject(roundTripped) ? roundTripped : stored));
+    const droppedFields = missingFields(before, stored).filter((field) => unreadable.has(field));
     return { newValue, droppedFields, parentIds: parentIdsOf(layout, id) };
   } catch (error) {
     return { error: formatError(error) };
   }
+}
+
+/** A record that a rewrite would strip. */
+export interface FieldLoss {
+  readonly id: Uint8Array;
+  readonly fields: readonly string[];
+  /** The number of IDs that its key extends. */
+  readonly depth: number;
+  readonly hasParent: boolean;
+}
+
+/**
+ * Returns the records that appear to be nested, with the fields that only they would lose. A field belongs to
+ * the collection if a record with a shorter path loses it too. Otherwise it belongs to a nested collection if
+ * a record with a parent has it, and that also protects the records whose parent is gone.
+ *
+ * `depths` carries this between pages: for each field, the least depth that lost it, or `Infinity` if nested.
+ */
+export function findNested(losses: readonly FieldLoss[], depths: Map<string, number>): KeyMap<string[]> {
+  const nested = new KeyMap<string[]>();
+  const ordered = losses.toSorted((a, b) => a.depth - b.depth || Number(b.hasParent) - Number(a.hasParent));
+  for (const { id, fields, depth, hasParent } of ordered) {
+    const own = fields.filter((field) =>
+      hasParent ? (depths.get(field) ?? Infinity) >= depth : depth > 0 && depths.get(field) === Infinity
+    );
+    if (own.length > 0) nested.set(id, own);
+    for (const field of own.length > 0 ? own : fields) {
+      if (!depths.has(field) && depths.size >= MAX_FIELDS) continue;
+      depths.set(field, own.length > 0 ? Infinity : Math.min(depth, depths.get(field) ?? Infinity));
+    }
+  }
+  return nested;
 }
 
 export function formatError(error: unknown): string {
@@ -99,3 +135,4 @@ function parentIdsOf({ coding, prefix }: AnyLayout, id: Uint8Array): Uint8Array[
 }
 
 const MAX_PARENTS = 8;
+const MAX_FIELDS = 1_000;

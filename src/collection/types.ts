@@ -138,8 +138,8 @@ export type CollectionReader<K extends KeyCodec<unknown>, V extends Codec<unknow
  * schema confirm only unique entries, and the others once one of those is missing. So after a return to such a
  * codec, a write that keeps a non-unique value may not repair its entry; `migrate()` does.
  *
- * In pessimistic mode, after an unlocked read of the collection, `put()` and `delete()` fail with
- * `write-conflict` if the record has changed since the snapshot.
+ * In pessimistic mode, after an unlocked read of the record, or any scan or batch read of the collection,
+ * `put()` and `delete()` fail with `write-conflict` if the record has changed since the snapshot.
  */
 export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends EntryReader<K, V> {

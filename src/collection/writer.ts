@@ -35,7 +35,11 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   readonly #layout: Layout<K, V>;
 
   constructor(txn: Transaction, layout: Layout<K, V>) {
-    super(txn, layout, txn.mode === "pessimistic" ? () => recordRead(txn, layout.prefix) : undefined);
+    super(
+      txn,
+      layout,
+      txn.mode === "pessimistic" ? (record) => recordRead(txn, readKey(layout, record)) : undefined,
+    );
     this.#txn = txn;
     this.#layout = layout;
   }
@@ -136,7 +140,8 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const found: IndexUpdate["found"] = new Map();
     // A pessimistic lock succeeds even if the record has changed since this transaction read it. Like a plain
     // put(), a write that may depend on that read must conflict instead of losing an update.
-    const mayDependOnRead = precondition === undefined && hasUnvalidatedRead(txn, layout.prefix);
+    const mayDependOnRead = precondition === undefined &&
+      (hasUnvalidatedRead(txn, layout.prefix) || hasUnvalidatedRead(txn, key));
     const seen = mayDependOnRead
       ? await txn.get(key, { signal: options?.signal, timeoutMs: options?.timeoutMs })
       : undefined;
@@ -170,6 +175,19 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 }
 
+/** Returns the key of the record that was read, or the collection's prefix if it could be any. */
+function readKey<K extends KeyCodec<unknown>>(
+  layout: Layout<K, Codec<unknown>>,
+  record: { readonly key: KeyIn<K> } | undefined,
+): Uint8Array {
+  try {
+    return record === undefined ? layout.prefix : layout.keyOf(layout.coding.encodeKey(record.key));
+  } catch {
+    // The read itself rejects the key.
+    return layout.prefix;
+  }
+}
+
 function recordRead(txn: Transaction, prefix: Uint8Array): void {
   const { core, prefix: viewPrefix } = getViewInternals(txn);
   const prefixes = READ_COLLECTIONS.get(core) ?? new KeySet();
@@ -184,7 +202,7 @@ function hasUnvalidatedRead(txn: Transaction, prefix: Uint8Array): boolean {
     READ_COLLECTIONS.get(core)?.has(concatBytes(viewPrefix, prefix)) === true;
 }
 
-/** The prefixes of the collections that each pessimistic transaction has read without a lock. */
+/** The records, and the prefixes of the collections, that each pessimistic transaction has read without a lock. */
 const READ_COLLECTIONS = new WeakMap<object, KeySet>();
 const UPDATE_OPTION_NAMES: ReadonlySet<string> = optionNames<UpdateOptions>({
   signal: true,

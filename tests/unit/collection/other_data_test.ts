@@ -113,3 +113,47 @@ test("reindex() keeps the index of a collection with a longer prefix, and names 
     assert.equal(await archive.in(await client.snapshot()).byTitle.count({}), 1);
     assert.match(warnings.join(), /deletes the index "byTitle".*keeps keys under its index prefix/);
   }));
+
+test("migrate() spares the nested records of a deleted parent, and those after them", () =>
+  withAdapterFixture(async ({ client }) => {
+    const ids = ["a0/card/1", "b1/card/1", "b1/card/1/note/1", ...Array(300).keys()]
+      .map((id) => typeof id === "number" ? `c9/card/${id}` : id);
+    await store(client, Object.fromEntries(ids.map((id) => [`board/${id}`, CARD])));
+    await store(client, { "board/b1": { title: "b" } });
+    const before = await scanAll(client);
+    const { rewritten, failed } = await boards.migrate(client);
+    assert.deepEqual([rewritten, failed], [0, ids.length]);
+    assert.deepEqual(await scanAll(client), before);
+  }));
+
+test("a migration that is interrupted has reported the fields that it dropped", () =>
+  withAdapterFixture(async ({ client, warnings }) => {
+    await store(client, { "board/a": CARD });
+    const stop = new AbortController();
+    await assert.rejects(boards.migrate(client, { signal: stop.signal, onProgress: () => stop.abort() }));
+    assert.match(warnings.join(), /dropped the fields \["body"\]/);
+  }));
+
+test("a field that a downgrade omits and the upgrade restores is not dropped", () =>
+  withAdapterFixture(async ({ client }) => {
+    const value = codec.json(schemaOf((board: Titled & { tags: string[] }) => board), {
+      upgrades: [(old: Titled) => ({ ...old, tags: [] })],
+      downgrade: ({ title }) => ({ title }),
+    });
+    await client.transaction((txn) => txn.put("board/a", 'v2:{"tags":[],"title":"a"}'));
+    const result = await defineCollection({ prefix: "board/", key: codec.utf8, value }).migrate(client);
+    assert.deepEqual([result.rewritten, result.droppedFields], [1, undefined]);
+  }));
+
+for (const [id, title] of [["1", "Alien"], ["2", "Alien"], ["2", "Solaris"]] as const) {
+  test(`reindex() warns if it deletes an entry of a shared index: film ${id}, ${title}`, () =>
+    withAdapterFixture(async ({ client, warnings }) => {
+      const shared = { key: codec.utf8, value: codec.json<Titled>(), indexPrefix: "i/" };
+      const unique = { byTitle: ({ title }: Titled) => title };
+      await store(client, { "book/1": { title: "Solaris" } });
+      const films = defineCollection({ ...shared, prefix: "film/", unique });
+      await client.transaction((txn) => films.in(txn).put(id, { title }));
+      await defineCollection({ ...shared, prefix: "book/", unique }).reindex(client);
+      assert.match(warnings.join(), /entries of "byTitle".*same "indexPrefix"/);
+    }));
+}

@@ -74,3 +74,13 @@ test("a pessimistic touch() of an expiring entry does not restore a value that w
     await client.transaction((txn) => codes.in(txn).put("a", "new", { ttlMs: 60_000 }));
     await assert.rejects(txn.commit(), { kind: "write-conflict" });
   }));
+
+test("a pessimistic put() does not conflict after a get() of another record", () =>
+  withAdapterFixture(async ({ client }) => {
+    const txn = await client.begin({ mode: "pessimistic" });
+    await stock.in(txn).get("coffee");
+    await client.transaction((txn) => stock.in(txn).put("tea", 5));
+    await stock.in(txn).put("tea", 7);
+    await txn.commit();
+    assert.equal(await stock.in(await client.snapshot()).get("tea"), 7);
+  }));
