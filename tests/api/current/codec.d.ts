@@ -84,14 +84,14 @@ export declare const int64: KeyCodec<bigint>;
 export declare function json<I, O, U extends Upgrades | [] = Upgrades>(
   schema: StandardSchema<I, O>,
   options?: SchemaOptions<O> & {
-    readonly upgrades?: U & CheckedUpgrades<U, NoInfer<I>> | undefined;
+    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
   },
 ): SchemaCodec<I, O>;
 export declare function json<T>(): Codec<T>;
 export declare function structured<I, O, U extends Upgrades | [] = Upgrades>(
   schema: StandardSchema<I, O>,
   options?: SchemaOptions<O> & {
-    readonly upgrades?: U & CheckedUpgrades<U, NoInfer<I>> | undefined;
+    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
   },
 ): SchemaCodec<I, O>;
 export declare function structured<T>(): Codec<T>;

@@ -228,10 +228,8 @@ export type TransactionState =
 export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
 export type ResponseOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
 export type Upgrades = readonly ((old: never) => unknown)[];
-export type CheckedUpgrades<U, I> = U extends readonly [...unknown[], (old: never) => infer R]
-  ? unknown extends R ? Upgrades
-  : [CanBe<R, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
-  : unknown
+export type CheckedUpgrades<U, I> = unknown extends LastResult<U> ? Upgrades
+  : [CanBe<LastResult<U>, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
   : unknown;
 export interface ListenTlsOptions extends Pick<TransportTlsMaterial, "ca" | "cert" | "key"> {
   readonly requireClientCertificate?: boolean | undefined;
@@ -368,7 +366,9 @@ export interface RolledBackState {
   readonly name: "rolled-back";
   readonly cause: unknown;
 }
+export type LastResult<U> = U extends readonly [...unknown[], (old: never) => infer R] ? R : unknown;
 export type CanBe<R, I> = [R] extends [I] ? true
+  : [I] extends [R] ? true
   : R extends PromiseLike<unknown> ? false
   : R extends object ? I extends object ? false extends {
         [N in keyof R & keyof I]: Overlaps<R[N], I[N]>;
