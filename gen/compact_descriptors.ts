@@ -1,18 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Builds the descriptors of `compact.ts`; written by hand. A generated `*_pb.ts` module embeds its whole file and
-// needs the schema of `descriptor.proto` to parse it, so a bundler can drop neither. Here each message and method
-// is a file of its own, given as a plain object.
+// needs the schema of `descriptor.proto` and a registry to parse it, none of which a bundler can drop. Here each
+// descriptor is built directly, by the rules of proto3. Its `proto` has only a name, and its `file` lists no types.
 
-import {
-  createFileRegistry,
-  type DescEnum,
-  type DescFile,
-  type DescMessage,
-  type DescMethod,
-  type ScalarType,
-} from "@bufbuild/protobuf";
-import { protoCamelCase } from "@bufbuild/protobuf/reflect";
-import type { FileDescriptorProto } from "@bufbuild/protobuf/wkt";
+import type { DescEnum, DescField, DescMessage, DescMethod, DescOneof, ScalarType } from "@bufbuild/protobuf";
+import { protoCamelCase, safeObjectProperty } from "@bufbuild/protobuf/reflect";
 import { lazyEnum, lazyMessage, lazyMethod } from "./lazy.ts";
 
 type Type = ScalarType | DescMessage | DescEnum;
@@ -31,57 +23,82 @@ type Field = Type | Collection | [number: number, type: Type | Collection, oneof
 
 type Fields = Readonly<Record<string, Field>>;
 
-/** Returns the type of a field that refers to a message or enum, and imports its file. */
-type Refer = (type: DescMessage | DescEnum) => object;
+/**
+ * Describes a message. Its fields may refer to the message itself, but not through another message. They are
+ * then a function, as they are if they call `list()` or `map()`, which a bundler could not drop otherwise.
+ */
+export type DefineMessage = <M extends DescMessage>(name: string, fields: Fields | (() => Fields)) => M;
 
-const TYPE_MESSAGE = 11;
-const TYPE_ENUM = 14;
-const LABEL_OPTIONAL = 1;
-const LABEL_REPEATED = 3;
-
-/** Describes a message. Its fields may refer to the message itself, but not through another message. */
-export function message<M extends DescMessage>(typeName: string, fields: () => Fields): M {
-  const self: DescMessage = lazyMessage(() => {
-    const imports = new Set<DescFile>();
-    const refer: Refer = (type) => {
-      if (type === self) return { type: TYPE_MESSAGE, typeName };
-      imports.add(type.file);
-      return { type: type.kind === "enum" ? TYPE_ENUM : TYPE_MESSAGE, typeName: type.typeName };
-    };
-    const messageType = [messageProto(typeName, fields(), refer)];
-    return fileOf(typeName, imports, { messageType }).messages[0] as DescMessage;
-  });
-  return self as M;
-}
-
-/** Describes an enum. */
-export function enumeration(typeName: string, values: Readonly<Record<string, number>>): DescEnum {
-  return lazyEnum(() => {
-    const value = Object.entries(values).map(([name, number]) => ({ name, number }));
-    return fileOf(typeName, new Set(), { enumType: [{ name: lastName(typeName), value }] })
-      .enums[0] as DescEnum;
-  });
-}
-
-/** Describes the method at `package.Service/Method`. Its `parent` has no other methods. */
-export function method<M extends DescMethod>(
-  path: string,
-  kind: M["methodKind"],
+/** Describes a method, by default a unary one. Its `parent` has no other methods. */
+export type DefineMethod = <M extends DescMethod>(
+  name: string,
   input: M["input"],
   output: M["output"],
-): M {
-  return lazyMethod(() => {
-    const [typeName = "", name] = path.split("/");
-    const proto = {
-      name,
-      inputType: input.typeName,
-      outputType: output.typeName,
-      clientStreaming: kind === "client_streaming" || kind === "bidi_streaming",
-      serverStreaming: kind === "server_streaming" || kind === "bidi_streaming",
-    };
-    const service = [{ name: lastName(typeName), method: [proto] }];
-    return fileOf(typeName, new Set([input.file, output.file]), { service }).services[0]?.methods[0] as M;
+  kind?: M["methodKind"],
+) => M;
+
+const EDITION_PROTO3 = 999;
+const PRESENCE_EXPLICIT = 1;
+const PRESENCE_IMPLICIT = 2;
+const SCALAR_STRING = 9;
+const SCALAR_BYTES = 12;
+const IDEMPOTENCY_UNKNOWN = 0;
+
+/** Returns the function that describes the messages of a package. */
+export function messagesOf(packageName: string): DefineMessage {
+  return <M extends DescMessage>(name: string, fields: Fields | (() => Fields)) => {
+    const self: DescMessage = lazyMessage(() =>
+      buildMessage(self, `${packageName}.${name}`, typeof fields === "function" ? fields() : fields)
+    );
+    return self as M;
+  };
+}
+
+/** Returns the function that describes the methods of the service `package.Service`. */
+export function methodsOf(typeName: string): DefineMethod {
+  return <M extends DescMethod>(
+    name: string,
+    input: DescMessage,
+    output: DescMessage,
+    methodKind = "unary",
+  ) =>
+    lazyMethod(() => {
+      const localName = safeObjectProperty(name.charAt(0).toLowerCase() + name.slice(1));
+      const parent = describeType("service", typeName);
+      const method = describe("rpc", name, typeName, {
+        parent,
+        localName,
+        methodKind,
+        input,
+        output,
+        idempotency: IDEMPOTENCY_UNKNOWN,
+      });
+      Object.assign(parent, { methods: [method], method: { [localName]: method } });
+      return method as M;
+    });
+}
+
+/** Describes an enum. The local names of its values omit `sharedPrefix`. */
+export function enumeration(
+  typeName: string,
+  numbers: Readonly<Record<string, number>>,
+  sharedPrefix?: string,
+): DescEnum {
+  const self: DescEnum = lazyEnum(() => {
+    const values = Object.entries(numbers).map(([name, number]) =>
+      describe("enum_value", name, typeName, {
+        parent: self,
+        localName: safeObjectProperty(name.slice(sharedPrefix?.length)),
+        jsonName: name,
+        number,
+      })
+    );
+    // Of several names for a number, the first counts.
+    const value = Object.fromEntries(values.toReversed().map((one) => [one.number, one]));
+    const desc: object = { ...describeType("enum", typeName), open: true, values, value, sharedPrefix };
+    return desc as DescEnum;
   });
+  return self;
 }
 
 /** The type of a repeated field. */
@@ -94,54 +111,93 @@ export function map(key: ScalarType, element: Type): Collection {
   return { key, element };
 }
 
-function messageProto(typeName: string, fields: Fields, refer: Refer): object {
-  const oneofs: string[] = [];
-  const nestedType: object[] = [];
-  const typeProto = (name: string, type: Type | Collection): object => {
-    if (typeof type === "number") return { type };
-    if (!("element" in type)) return refer(type);
-    const { key, element: value } = type;
-    if (key === undefined) return { ...typeProto(name, value), label: LABEL_REPEATED };
-    const entry = `${typeName}.${name}Entry`;
-    nestedType.push({ ...messageProto(entry, { key, value }, refer), options: { mapEntry: true } });
-    return { type: TYPE_MESSAGE, typeName: entry, label: LABEL_REPEATED };
-  };
+/** `self` is the lazy descriptor that is being built, so none of its properties may be read. */
+function buildMessage(self: DescMessage, typeName: string, definitions: Fields): DescMessage {
+  const oneofs = new Map<string, DescOneof>();
+  const members = new Set<DescField | DescOneof>();
   let previous = 0;
-  const field = Object.entries(fields).map(([name, given]) => {
-    const [number, type, oneof] = Array.isArray(given) ? given : [previous + 1, given];
+  const fields = Object.entries(definitions).map(([name, given]) => {
+    const [number, type, group] = Array.isArray(given) ? given : [previous + 1, given];
     previous = number;
-    if (oneof !== undefined && !oneofs.includes(oneof)) oneofs.push(oneof);
-    return {
-      name,
-      jsonName: protoCamelCase(name),
+    if (group !== undefined && !group.startsWith("_") && !oneofs.has(group)) {
+      const localName = safeObjectProperty(protoCamelCase(group));
+      const own: object = describe("oneof", group, typeName, { parent: self, localName, fields: [] });
+      oneofs.set(group, own as DescOneof);
+    }
+    const oneof = oneofs.get(group ?? "");
+    const jsonName = protoCamelCase(name);
+    const field = describe("field", name, typeName, {
+      parent: self,
       number,
-      label: LABEL_OPTIONAL,
-      ...typeProto(name, type),
-      ...oneof && { oneofIndex: oneofs.indexOf(oneof), proto3Optional: oneof.startsWith("_") },
-    };
+      oneof,
+      jsonName,
+      localName: oneof === undefined ? safeObjectProperty(jsonName) : jsonName,
+      ...typeProperties(self, type, group !== undefined),
+    }) as DescField;
+    oneof?.fields.push(field);
+    members.add(oneof ?? field);
+    return field;
   });
-  const oneofDecl = oneofs.map((name) => ({ name }));
-  return { name: lastName(typeName), field, oneofDecl, nestedType, enumType: [], extension: [] };
+  const desc: object = {
+    ...describeType("message", typeName),
+    fields,
+    field: Object.fromEntries(fields.map((field) => [field.localName, field])),
+    oneofs: [...oneofs.values()],
+    members: [...members],
+    nestedEnums: [],
+    nestedMessages: [],
+    nestedExtensions: [],
+  };
+  return desc as DescMessage;
 }
 
-/** Builds the file of one type. What precedes the type's own name is the package, also for a nested message. */
-function fileOf(typeName: string, imports: ReadonlySet<DescFile>, contents: object): DescFile {
-  const files = new Map([...imports].map((file) => [file.proto.name, file]));
-  const proto = {
-    $typeName: "google.protobuf.FileDescriptorProto",
+/** The properties of a field that follow from its type. Every field has all of them, so that V8 sees one shape. */
+function typeProperties(self: DescMessage, type: Type | Collection, isInOneof: boolean): object {
+  const { key, element }: Collection = typeof type === "object" && "element" in type
+    ? type
+    : { element: type };
+  const kind = typeof element === "number" ? "scalar" : element === self ? "message" : element.kind;
+  const isSingular = element === type;
+  const isList = !isSingular && key === undefined;
+  const isLengthPrefixed = kind === "message" || element === SCALAR_STRING || element === SCALAR_BYTES;
+  return {
+    fieldKind: isSingular ? kind : isList ? "list" : "map",
+    scalar: kind === "scalar" ? element : undefined,
+    message: kind === "message" ? element : undefined,
+    enum: kind === "enum" ? element : undefined,
+    listKind: isList ? kind : undefined,
+    mapKind: key === undefined ? undefined : kind,
+    mapKey: key,
+    presence: isSingular && (isInOneof || kind === "message") ? PRESENCE_EXPLICIT : PRESENCE_IMPLICIT,
+    packed: isList ? !isLengthPrefixed : undefined,
+    delimitedEncoding: kind === "message" || key !== undefined ? false : undefined,
+    utf8Validation: true,
+    longAsString: false,
+    getDefaultValue: isSingular ? () => undefined : undefined,
+  };
+}
+
+/** The properties of every descriptor, followed by `own`. `scope` is the name of what contains it. */
+function describe<T extends object>(kind: string, name: string, scope: string, own: T): T {
+  const toString = (): string => `${kind.replace("_", " ")} ${scope}.${name}`;
+  return { kind, name, proto: { name }, deprecated: false, toString, ...own };
+}
+
+/** What precedes a type's own name counts as its package, also for a nested type. */
+function describeType(kind: "message" | "enum" | "service", typeName: string): object {
+  const dot = typeName.lastIndexOf(".");
+  const scope = typeName.slice(0, dot);
+  const file = {
+    kind: "file",
     name: typeName,
-    package: typeName.slice(0, typeName.lastIndexOf(".")),
-    syntax: "proto3",
-    dependency: [...files.keys()],
-    messageType: [],
-    enumType: [],
-    service: [],
-    extension: [],
-    ...contents,
-  } as Partial<FileDescriptorProto> as FileDescriptorProto;
-  return createFileRegistry(proto, (name) => files.get(name)).getFile(typeName) as DescFile;
-}
-
-function lastName(typeName: string): string {
-  return typeName.slice(typeName.lastIndexOf(".") + 1);
+    proto: { name: typeName, package: scope },
+    edition: EDITION_PROTO3,
+    deprecated: false,
+    dependencies: [],
+    enums: [],
+    messages: [],
+    extensions: [],
+    services: [],
+  };
+  return describe(kind, typeName.slice(dot + 1), scope, { typeName, file, parent: undefined });
 }

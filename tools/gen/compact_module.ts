@@ -37,9 +37,12 @@ export function compactModule(registry: Registry, names: Iterable<string>): stri
   return [
     "// SPDX-License-Identifier: Apache-2.0\n// Written by `deno task gen`. Do not edit.\n",
     'import type { DescEnum } from "@bufbuild/protobuf";',
-    `import { enumeration, list, map, message, method } from "./compact_descriptors.ts";\n${
+    `import { type DefineMessage, type DefineMethod, enumeration, list, map, messagesOf, methodsOf } from "./compact_descriptors.ts";\n${
       imports.join("")
     }`,
+    ...new Set(
+      [...declarations.keys()].flatMap((desc) => desc.kind === "enum" ? [] : definerDeclaration(desc)),
+    ),
     ...declarations.values(),
   ].join("\n");
 }
@@ -53,8 +56,23 @@ function declarationOf(desc: Desc): string {
   if (desc.kind === "rpc") return methodDeclaration(desc);
   if (desc.kind === "message") return messageDeclaration(desc);
   const values = desc.values.map(({ name, number }) => `${name}: ${number}`).join(", ");
-  const call = `enumeration("${desc.typeName}", { ${values} })`;
+  const prefix = desc.sharedPrefix === undefined ? "" : `, "${desc.sharedPrefix}"`;
+  const call = `enumeration("${desc.typeName}", { ${values} }${prefix})`;
   return `const ${exportName(desc)}: DescEnum = /* @__PURE__ */\n  ${call};\n`;
+}
+
+/** The function that describes a package's messages or a service's methods. It keeps that name out of each call. */
+function definerName(desc: DescMessage | DescMethod): string {
+  return desc.kind === "rpc"
+    ? `${desc.parent.name}Method`
+    : `${desc.file.proto.package.replaceAll(".", "_")}Message`;
+}
+
+function definerDeclaration(desc: DescMessage | DescMethod): string {
+  const [type, call] = desc.kind === "rpc"
+    ? ["DefineMethod", `methodsOf("${desc.parent.typeName}")`]
+    : ["DefineMessage", `messagesOf("${desc.file.proto.package}")`];
+  return `const ${definerName(desc)}: ${type} = /* @__PURE__ */ ${call};\n`;
 }
 
 function exportName(desc: Desc): string {
@@ -76,8 +94,9 @@ function declaration(desc: Desc, generated: string, call: string): string {
 
 function methodDeclaration(desc: DescMethod): string {
   const { parent, name, localName, methodKind, input, output } = desc;
-  const args = [`"${parent.typeName}/${name}"`, `"${methodKind}"`, exportName(input), exportName(output)];
-  return declaration(desc, `${parent.name}.method.${localName}`, `method(${args.join(", ")})`);
+  const args = [`"${name}"`, exportName(input), exportName(output)];
+  if (methodKind !== "unary") args.push(`"${methodKind}"`);
+  return declaration(desc, `${parent.name}.method.${localName}`, `${definerName(desc)}(${args.join(", ")})`);
 }
 
 function messageDeclaration(desc: DescMessage): string {
@@ -88,8 +107,13 @@ function messageDeclaration(desc: DescMessage): string {
     const parts = [field.number, typeOf(field), ...oneof === undefined ? [] : [`"${oneof}"`]];
     return `${field.name}: [${parts.join(", ")}]`;
   });
-  const schema = `${desc.typeName.slice(desc.file.proto.package.length + 1).replaceAll(".", "_")}Schema`;
-  return declaration(desc, schema, `message("${desc.typeName}", () => ({ ${fields.join(", ")} }))`);
+  const name = desc.typeName.slice(desc.file.proto.package.length + 1);
+  const isPlain = desc.fields.every((field) =>
+    field.message !== desc && !["list", "map"].includes(field.fieldKind)
+  );
+  const literal = `{ ${fields.join(", ")} }`;
+  const call = `${definerName(desc)}("${name}", ${isPlain ? literal : `() => (${literal})`})`;
+  return declaration(desc, `${name.replaceAll(".", "_")}Schema`, call);
 }
 
 function typeOf(field: DescField): string {

@@ -23,6 +23,10 @@ const define: typeof descriptor.define = (name, definition) => descriptor.define
 /* @__NO_SIDE_EFFECTS__ */
 const schemas: typeof descriptor.schemas = (request, response) => descriptor.schemas(request, response);
 
+const NO_WRITE = { writesData: false, endsLocks: false } as const;
+const WRITES_DATA = { writesData: true, endsLocks: false } as const;
+const ENDS_LOCKS = { writesData: false, endsLocks: true } as const;
+
 const OBSOLETE_REASON = "only old TiKV versions support this request; GC no longer uses it";
 
 export const KvGet: Descriptor<bodies.GetBody, bodies.GetResponse> = define("KvGet", {
@@ -31,7 +35,7 @@ export const KvGet: Descriptor<bodies.GetBody, bodies.GetResponse> = define("KvG
   keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeError },
   timestamp: check.readTs,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
   quirks: {
     fieldNeeds: check.commitTsCapability,
@@ -45,7 +49,7 @@ export const KvBatchGet: Descriptor<bodies.BatchGetBody, bodies.BatchGetResponse
   keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodePairsAndError },
   timestamp: check.readTs,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
   quirks: { fieldNeeds: check.commitTsCapability, keysRead: ({ pairs }) => pairs.length },
 });
@@ -56,7 +60,7 @@ export const KvScan: Descriptor<bodies.ScanBody, bodies.ScanResponse> = define("
   keys: { mode: "txn", encode: keyFields.encodeScanBounds, decode: keyFields.decodePairsAndError },
   timestamp: check.readTs,
   guard: ({ limit }) => check.boundedLimit(limit),
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
 });
 
@@ -69,7 +73,7 @@ export const KvBufferBatchGet: GeneratedDescriptor<pb.BufferBatchGetRequest, pb.
       keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodePairsAndError },
       timestamp: check.readTs,
       guard: undefined,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
     },
   );
@@ -80,7 +84,7 @@ export const KvPrewrite: Descriptor<bodies.PrewriteBody, bodies.PrewriteResponse
   keys: { mode: "txn", encode: keyFields.encodeLockKeys, decode: keyFields.decodeErrors },
   timestamp: (body) => check.maxTsToValidate([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
   guard: check.validPrewrite,
-  cost: { writesData: true, endsLocks: false },
+  cost: WRITES_DATA,
   origin: undefined,
   quirks: { fieldNeeds: check.sharedLockCapability },
 });
@@ -113,7 +117,7 @@ export const KvFlush: GeneratedDescriptor<pb.FlushRequest, pb.FlushResponse> = d
   },
   timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
   guard: ({ mutations, startTs }) => check.validStartTs(startTs) ?? check.validWrites(mutations),
-  cost: { writesData: true, endsLocks: false },
+  cost: WRITES_DATA,
   origin: undefined,
   quirks: { fieldNeeds: check.sharedLockCapability },
 });
@@ -124,7 +128,7 @@ export const KvCleanup: GeneratedDescriptor<pb.CleanupRequest, pb.CleanupRespons
   keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeError },
   timestamp: ({ startVersion, currentTs }) => check.maxTsToValidate([startVersion, currentTs]),
   guard: ({ startVersion }) => check.validStartTs(startVersion),
-  cost: { writesData: false, endsLocks: true },
+  cost: ENDS_LOCKS,
   origin: "tidb",
 });
 
@@ -136,7 +140,7 @@ export const KvBatchRollback: GeneratedDescriptor<pb.BatchRollbackRequest, pb.Ba
     keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeError },
     timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
     guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
-    cost: { writesData: false, endsLocks: true },
+    cost: ENDS_LOCKS,
     origin: undefined,
   },
 );
@@ -150,7 +154,7 @@ export const KvPessimisticLock: Descriptor<bodies.PessimisticLockBody, bodies.Pe
       keys: { mode: "txn", encode: keyFields.encodeLockKeys, decode: keyFields.decodeErrors },
       timestamp: ({ startVersion, forUpdateTs }) => check.maxTsToValidate([startVersion, forUpdateTs]),
       guard: check.validPessimisticLock,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
       quirks: {
         fieldNeeds: check.sharedLockCapability,
@@ -169,7 +173,7 @@ export const KVPessimisticRollback: GeneratedDescriptor<
   keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeErrors },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: false, endsLocks: true },
+  cost: ENDS_LOCKS,
   origin: undefined,
   quirks: { fieldNeeds: ({ keys = [] }) => keys.length === 0 ? capability.REGION_ROLLBACK : undefined },
 });
@@ -186,7 +190,7 @@ export const KvTxnHeartBeat: GeneratedDescriptor<pb.TxnHeartBeatRequest, pb.TxnH
     },
     timestamp: ({ minCommitTs }) => check.maxTsToValidate([], [minCommitTs]),
     guard: undefined,
-    cost: { writesData: false, endsLocks: true },
+    cost: ENDS_LOCKS,
     origin: undefined,
   },
 );
@@ -211,7 +215,7 @@ export const KvCheckTxnStatus: GeneratedDescriptor<pb.CheckTxnStatusRequest, pb.
       timestamp: ({ lockTs, currentTs, callerStartTs }) =>
         check.maxTsToValidate([lockTs, currentTs, callerStartTs]),
       guard: ({ lockTs }) => check.validStartTs(lockTs),
-      cost: { writesData: false, endsLocks: true },
+      cost: ENDS_LOCKS,
       origin: "tidb",
     },
   );
@@ -226,7 +230,7 @@ export const KvCheckSecondaryLocks: GeneratedDescriptor<
   keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeLocksAndError },
   timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
   guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
-  cost: { writesData: false, endsLocks: true },
+  cost: ENDS_LOCKS,
   origin: "tidb",
 });
 
@@ -236,7 +240,7 @@ export const KvScanLock: GeneratedDescriptor<pb.ScanLockRequest, pb.ScanLockResp
   keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.decodeLocksAndError },
   timestamp: ({ maxVersion }) => check.maxTsToValidate([maxVersion]),
   guard: ({ limit }) => check.boundedLimit(limit),
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: "tidb",
 });
 
@@ -251,7 +255,7 @@ export const KvResolveLock: GeneratedDescriptor<pb.ResolveLockRequest, pb.Resolv
     // TiKV panics on this; see `From<ResolveLockRequest>` in `src/storage/txn/commands/mod.rs`.
     guard: ({ keys = [], startVersion = 0n }) =>
       keys.length > 0 && startVersion === 0n ? "with keys it must have a start timestamp" : undefined,
-    cost: { writesData: false, endsLocks: true },
+    cost: ENDS_LOCKS,
     origin: undefined,
     quirks: {
       // Collapse only requests that resolve a whole region. Unlike in client-go, the commit timestamp must
@@ -272,7 +276,7 @@ export const KvGC: GeneratedDescriptor<pb.GCRequest, pb.GCResponse> = define("Kv
   keys: { mode: "txn", encode: keyFields.identity, decode: keyFields.decodeError },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
   // A batched KvGC never gets a response (`future_gc` in `src/server/service/kv.rs`).
   quirks: { unsupportedReason: OBSOLETE_REASON, isUnary: true },
@@ -286,7 +290,7 @@ export const KvDeleteRange: GeneratedDescriptor<pb.DeleteRangeRequest, pb.Delete
     keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
   },
 );
@@ -303,7 +307,7 @@ export const KvPrepareFlashbackToVersion: GeneratedDescriptor<
   keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.identity },
   timestamp: ({ startTs, version }) => check.maxTsToValidate([startTs, version]),
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
 });
 
@@ -316,7 +320,7 @@ export const KvFlashbackToVersion: GeneratedDescriptor<
   keys: { mode: "txn", encode: keyFields.encodeBounds, decode: keyFields.identity },
   timestamp: ({ startTs, commitTs, version }) => check.maxTsToValidate([startTs, commitTs, version]),
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
 });
 
@@ -326,7 +330,7 @@ export const RawGet: Descriptor<bodies.RawGetBody, bodies.RawGetResponse> = defi
   keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
 });
 
@@ -338,7 +342,7 @@ export const RawBatchGet: Descriptor<bodies.RawBatchGetBody, bodies.RawBatchGetR
     keys: { mode: "raw", encode: keyFields.encodeKeyList, decode: keyFields.pairs },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
   },
 );
@@ -349,7 +353,7 @@ export const RawPut: Descriptor<bodies.RawPutBody, bodies.RawResponse> = define(
   keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: true, endsLocks: false },
+  cost: WRITES_DATA,
   origin: undefined,
   quirks: {
     encodeInChunks: raw.encodeLargePut,
@@ -367,7 +371,7 @@ export const RawBatchPut: Descriptor<bodies.RawBatchPutBody, bodies.RawResponse>
   },
   timestamp: undefined,
   guard: ({ pairs, forCas }) => forCas === true ? check.notEmpty(pairs) : undefined,
-  cost: { writesData: true, endsLocks: false },
+  cost: WRITES_DATA,
   origin: undefined,
 });
 
@@ -377,7 +381,7 @@ export const RawDelete: Descriptor<bodies.RawDeleteBody, bodies.RawResponse> = d
   keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: true, endsLocks: false },
+  cost: WRITES_DATA,
   origin: undefined,
 });
 
@@ -389,7 +393,7 @@ export const RawBatchDelete: Descriptor<bodies.RawBatchDeleteBody, bodies.RawRes
     keys: { mode: "raw", encode: keyFields.encodeKeyList, decode: keyFields.identity },
     timestamp: undefined,
     guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
-    cost: { writesData: true, endsLocks: false },
+    cost: WRITES_DATA,
     origin: undefined,
   },
 );
@@ -400,7 +404,7 @@ export const RawScan: Descriptor<bodies.RawScanBody, bodies.RawScanResponse> = d
   keys: { mode: "raw", encode: keyFields.encodeScanBounds, decode: keyFields.kvs },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
 });
 
@@ -412,7 +416,7 @@ export const RawBatchScan: GeneratedDescriptor<pb.RawBatchScanRequest, pb.RawBat
     keys: { mode: "raw", encode: keyFields.encodeRanges, decode: keyFields.kvs },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
   },
 );
@@ -426,7 +430,7 @@ export const RawDeleteRange: GeneratedDescriptor<pb.RawDeleteRangeRequest, pb.Ra
       keys: { mode: "raw", encode: keyFields.encodeBounds, decode: keyFields.identity },
       timestamp: undefined,
       guard: undefined,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
     },
   );
@@ -439,7 +443,7 @@ export const RawGetKeyTTL: GeneratedDescriptor<pb.RawGetKeyTTLRequest, pb.RawGet
     keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
     timestamp: undefined,
     guard: (_, apiVersion) => check.ttlSupported(apiVersion),
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
     quirks: { needsTtl: true },
   },
@@ -454,7 +458,7 @@ export const RawCompareAndSwap: GeneratedDescriptor<pb.RawCASRequest, pb.RawCASR
     keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: true, endsLocks: false },
+    cost: WRITES_DATA,
     origin: undefined,
     quirks: {
       fieldNeeds: (body) => body.delete === true ? capability.COMPARE_AND_DELETE : undefined,
@@ -471,7 +475,7 @@ export const RawChecksum: GeneratedDescriptor<pb.RawChecksumRequest, pb.RawCheck
     keys: { mode: "raw", encode: keyFields.encodeRanges, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
   },
 );
@@ -486,7 +490,7 @@ export const RawCoprocessor: GeneratedDescriptor<pb.RawCoprocessorRequest, pb.Ra
       keys: { mode: "raw", encode: keyFields.encodeRanges, decode: keyFields.identity },
       timestamp: undefined,
       guard: undefined,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
       quirks: { isUnary: true, hasOpaqueErrors: true },
     },
@@ -505,7 +509,7 @@ export const Coprocessor: GeneratedDescriptor<coprocessor.Request, coprocessor.R
     // If `startTs` is unset, TiKV uses the timestamp inside `data`, which is opaque to this client.
     timestamp: ({ startTs }) => check.maxTsToValidate([startTs]),
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
     quirks: { returnsBucketsVersion: true },
   },
@@ -519,7 +523,7 @@ export const SplitRegion: GeneratedDescriptor<pb.SplitRegionRequest, pb.SplitReg
     keys: { mode: "any", encode: keyFields.encodeSplitRequest, decode: keyFields.decodeSplitResponse },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
     quirks: { returnsRegions: true },
   },
@@ -533,7 +537,7 @@ export const MvccGetByKey: GeneratedDescriptor<pb.MvccGetByKeyRequest, pb.MvccGe
     keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeMvccResponse },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
   },
 );
@@ -552,7 +556,7 @@ export const MvccGetByStartTs: GeneratedDescriptor<pb.MvccGetByStartTsRequest, p
       },
       timestamp: undefined,
       guard: undefined,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
     },
   );
@@ -568,7 +572,7 @@ export const UnsafeDestroyRange: GeneratedDescriptor<
   // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts that both bounds are set.
   guard: ({ startKey = EMPTY, endKey = EMPTY }) =>
     startKey.length === 0 || endKey.length === 0 ? "its range must have a start and an end" : undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
   quirks: { destroysRange: true },
 });
@@ -586,7 +590,7 @@ export const GetStoreSafeTS: GeneratedDescriptor<pb.StoreSafeTSRequest, pb.Store
     },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
     quirks: { hasContext: false },
   },
@@ -601,7 +605,7 @@ export const GetLockWaitInfo: GeneratedDescriptor<pb.GetLockWaitInfoRequest, pb.
       keys: { mode: "any", encode: keyFields.identity, decode: keyFields.decodeKeyspaceWaits },
       timestamp: undefined,
       guard: undefined,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
     },
   );
@@ -617,7 +621,7 @@ export const GetHealthFeedback: GeneratedDescriptor<
     keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
   },
 );
@@ -637,7 +641,7 @@ export const BroadcastTxnStatus: GeneratedDescriptor<
       )
       ? "a transaction that is completed must be committed or rolled back"
       : undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
 });
 
@@ -650,7 +654,7 @@ export const RegisterLockObserver: GeneratedDescriptor<
   keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
   quirks: { unsupportedReason: OBSOLETE_REASON },
 });
@@ -666,7 +670,7 @@ export const CheckLockObserver: GeneratedDescriptor<
     keys: { mode: "any", encode: keyFields.identity, decode: keyFields.decodeKeyspaceLocks },
     timestamp: undefined,
     guard: undefined,
-    cost: { writesData: false, endsLocks: false },
+    cost: NO_WRITE,
     origin: undefined,
     quirks: { unsupportedReason: OBSOLETE_REASON },
   },
@@ -681,7 +685,7 @@ export const RemoveLockObserver: GeneratedDescriptor<
   keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
   quirks: { unsupportedReason: OBSOLETE_REASON },
 });
@@ -699,7 +703,7 @@ export const PhysicalScanLock: GeneratedDescriptor<pb.PhysicalScanLockRequest, p
       },
       timestamp: undefined,
       guard: undefined,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
       quirks: { unsupportedReason: OBSOLETE_REASON },
     },
@@ -712,7 +716,7 @@ export const Compact: GeneratedDescriptor<pb.CompactRequest, pb.CompactResponse>
   keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
-  cost: { writesData: false, endsLocks: false },
+  cost: NO_WRITE,
   origin: undefined,
   quirks: { unsupportedReason: "only TiFlash supports this request", hasContext: false },
 });
@@ -726,7 +730,7 @@ export const Empty: GeneratedDescriptor<tikv.BatchCommandsEmptyRequest, tikv.Bat
       keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
       timestamp: undefined,
       guard: undefined,
-      cost: { writesData: false, endsLocks: false },
+      cost: NO_WRITE,
       origin: undefined,
       quirks: { path: "", hasContext: false },
     },

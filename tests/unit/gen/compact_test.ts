@@ -6,7 +6,6 @@ import { test } from "node:test";
 import {
   create,
   createRegistry,
-  type DescField,
   type DescMessage,
   type DescMethod,
   fromBinary,
@@ -31,15 +30,26 @@ function originalOf({ typeName }: DescMessage): DescMessage {
   return registry.getMessage(typeName) ?? assert.fail(`${typeName} is not generated`);
 }
 
-function describeField(field: DescField): object {
-  const { parent: _, proto: _proto, deprecated: _deprecated, message, enum: type, oneof, ...properties } =
-    field;
-  return {
-    ...Object.fromEntries(Object.entries(properties).filter(([, value]) => typeof value !== "function")),
-    message: message?.typeName,
-    values: type?.values.map(({ name, localName, number }) => [type.typeName, name, localName, number]),
-    oneof: oneof?.localName,
+/**
+ * The properties of a descriptor and of its members, with types by name. Compact descriptors lack the source
+ * (`proto`, `file`, `deprecated`) and the nesting of types.
+ */
+function describe(desc: object): object {
+  const OMITTED = /^(?:proto|file|deprecated|nested[A-Z].*)$/;
+  const valueOf = (name: string, value: unknown): unknown => {
+    if (typeof value === "function") return [value.call(desc)];
+    if (typeof value !== "object" || value === null) return value;
+    if (["parent", "oneof", "message", "input", "output"].includes(name)) return String(value);
+    return describe(value);
   };
+  // Reading a property builds a lazy descriptor.
+  const isType = "kind" in desc && ["message", "enum"].includes(String(desc.kind));
+  return Object.fromEntries(
+    Object.entries(desc).filter(([name]) =>
+      "kind" in desc ? !OMITTED.test(name) && !(isType && name === "parent") : true
+    )
+      .map(([name, value]) => [name, valueOf("kind" in desc ? name : "", value)]),
+  );
 }
 
 /** Builds a message with every field set, three levels deep. In a oneof, the last field wins. */
@@ -68,14 +78,12 @@ function scalarOf(type: ScalarType | undefined, number: number): unknown {
   return ScalarType[type ?? ScalarType.INT32].endsWith("64") ? 2n ** 60n + BigInt(number) : number;
 }
 
-test("each compact message has the fields of the generated one", () => {
+test("each compact message has the properties, fields, oneofs and enums of the generated one", () => {
   assert.ok(messages.length > 200);
   for (const desc of messages) {
-    assert.deepEqual(
-      desc.fields.map(describeField),
-      originalOf(desc).fields.map(describeField),
-      desc.typeName,
-    );
+    assert.deepEqual(describe(desc), describe(originalOf(desc)), desc.typeName);
+    assert.equal(desc.file.edition, originalOf(desc).file.edition);
+    assert.equal(createRegistry(desc).getMessage(desc.typeName), desc);
   }
 });
 
@@ -95,21 +103,12 @@ test("each compact message encodes and decodes like the generated one, in binary
 });
 
 test("each compact method matches the generated one, and generatedMethod() maps to it", () => {
-  const describeMethod = (
-    { name, localName, methodKind, idempotency, input, output }: DescMethod,
-  ): unknown[] => [
-    name,
-    localName,
-    methodKind,
-    idempotency,
-    input.typeName,
-    output.typeName,
-  ];
   assert.ok(methods.length > 50);
   for (const method of methods) {
     const original = registry.getService(method.parent.typeName)?.method[method.localName];
     assert.ok(original !== undefined, `${method}`);
-    assert.deepEqual(describeMethod(method), describeMethod(original));
+    assert.deepEqual(describe(method), describe(original));
+    assert.equal(method.parent.typeName, original.parent.typeName);
     assert.equal(generatedMethod(method), original);
   }
 });
