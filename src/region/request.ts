@@ -11,7 +11,7 @@ import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
 import type { Admission } from "../rpc/admission/admission.ts";
-import type { Permit } from "../rpc/admission/lane.ts";
+import type { Permit, Slot } from "../rpc/admission/lane.ts";
 import { type AttemptRecord, findAttemptRecord } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
@@ -100,7 +100,7 @@ export interface ConsumedUnits extends RequestUnits {
 
 export interface SenderOptions {
   readonly client: Pick<StoreClient, "call" | "closeAddress">;
-  readonly admission?: Pick<Admission, "permit"> | undefined;
+  readonly admission?: Pick<Admission, "permit" | "trySkip"> | undefined;
   readonly regions: Pick<
     RegionCache,
     "insert" | "invalidate" | "noteStaleEpoch" | "updateLeader" | "updateBuckets" | "keepContext"
@@ -149,20 +149,23 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
   const body = request.encoded ??= encodeBody(request);
   // A request that processes a whole region takes long without any queue.
-  const permit = command.isLong === true ? undefined : options.admission?.permit(args.peer.store.address, {
+  const admission = command.isLong === true ? undefined : options.admission;
+  const { address } = args.peer.store;
+  const slot = admission?.trySkip(address, command, operation);
+  if (admission === undefined || slot !== undefined) return send(options, args, { now, body, permit: slot });
+  const permit = admission.permit(address, {
     command,
     operation,
     attemptTimeoutMs: options.settings.attemptTimeoutMs,
     bytes: body.length,
     isUrgent: request.options.context?.priority === HIGH_PRIORITY,
   });
-  if (permit === undefined) return send(options, args, { now, body, permit });
   if (permit.tryAcquire(now)) return sendWithPermit(options, args, { now, body, permit });
   request.sentAt = now;
   return sendAfterWait(options, args, { now, body, permit });
 }
 
-interface Departure<P extends Permit | undefined> {
+interface Departure<P extends Slot | undefined> {
   readonly now: number;
   readonly body: EncodedMessage;
   readonly permit: P;
@@ -208,7 +211,7 @@ function sendWithPermit<I, O>(
 function send<I, O>(
   options: SenderOptions,
   { region, peer, request, operation, kind = "plain", busyThresholdMs = 0, proxy, span }: RegionAttempt<I, O>,
-  { now, body, permit }: Departure<Permit | undefined>,
+  { now, body, permit }: Departure<Slot | undefined>,
 ): Promise<O> {
   const { command } = request;
   const { clock } = options.settings.environment;

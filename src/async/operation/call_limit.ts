@@ -22,6 +22,7 @@ export interface CallLimitOptions {
 export class CallLimit {
   readonly #options: CallLimitOptions;
   #pending = 0;
+  #calls = 0;
   /** Calls since the last microtask checkpoint, counted only while many are pending. */
   #burstSize = 0;
   /** The size of the largest such burst, or fewer once its calls have finished. */
@@ -53,7 +54,8 @@ export class CallLimit {
   /** Counts a call until `leave()`, or throws `overloaded`. */
   enter(name: string): void {
     const weight = weightOf(name);
-    if (this.#pending >= MIN_WATCHED_CALLS || this.#tokens !== Infinity) this.#takeToken();
+    const isDue = this.#pending >= MIN_WATCHED_CALLS && ++this.#calls % CALLS_PER_CLOCK_READ === 0;
+    if (isDue || this.#tokens !== Infinity) this.#takeToken();
     const max = this.#options.maxPendingCalls;
     // The largest burst does not count, so that one `Promise.all()` of any size is not rejected.
     const isCounted = this.#pending >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
@@ -122,6 +124,7 @@ const FREE_RETRY_MS = 1_000;
 const MIN_BURST_PENDING = 1_024;
 
 const MIN_WATCHED_CALLS = 128;
+const CALLS_PER_CLOCK_READ = 16;
 const INTERVAL_MS = 250;
 /** The share of time for which timers are overdue. */
 const SATURATED_RATIO = 0.25;

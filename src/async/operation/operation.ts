@@ -62,8 +62,7 @@ export class Operation {
   readonly environment: Environment;
   /** The latency breakdown; undefined unless the call is observed. */
   readonly times: LatencyBreakdown | undefined;
-  /** Shared with the operations forked later. */
-  work: Work;
+  #work: Work | undefined;
   readonly #options: OperationOptions;
   readonly #parent: Operation | undefined;
   #isolatesUndetermined = false;
@@ -79,11 +78,28 @@ export class Operation {
     this.deadline = options.deadline;
     this.environment = options.environment;
     this.times = options.times;
-    this.work = parent?.work ?? options.work ?? new Work();
+    this.#work = parent === undefined ? options.work : parent.#work;
     // Copy the options: if the caller's object literal were retained, V8 would pretenure that allocation
     // site.
     this.#options = { ...options };
     this.#parent = parent;
+  }
+
+  /** Shared with the operation's forks. A call outside a scan or transaction creates it on first use. */
+  get work(): Work {
+    if (this.#work !== undefined) return this.#work;
+    const work = this.#work = this.#parent?.work ?? new Work();
+    if (this.#parent === undefined) work.isStarted = this.#attempts > 0;
+    return work;
+  }
+
+  set work(work: Work) {
+    this.#work = work;
+  }
+
+  /** Like `work`, but creates none. */
+  get existingWork(): Work | undefined {
+    return this.#work ?? this.#parent?.existingWork;
   }
 
   /** Undefined unless the call is traced. */

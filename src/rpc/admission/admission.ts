@@ -19,7 +19,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
-import { Lane, type LaneDeps, Permit } from "./lane.ts";
+import { Lane, type LaneDeps, Permit, type Slot } from "./lane.ts";
 
 export interface AdmissionRequest {
   readonly command: Descriptor<unknown, unknown>;
@@ -35,6 +35,20 @@ export class Admission {
 
   constructor(deps: LaneDeps) {
     this.#deps = deps;
+  }
+
+  /** Returns a slot if the request can be sent now and needs no permit; see `Lane.unmeasuredSlot()`. */
+  trySkip(address: string, command: Descriptor<unknown, unknown>, operation: Operation): Slot | undefined {
+    const { existingWork: work } = operation;
+    const isTransaction = work?.isTransaction === true;
+    // The outcome of a transaction depends on what becomes of each of its writes.
+    if (isTransaction && command.isWrite) return undefined;
+    const lanes = this.#stores.get(address);
+    const slot = (isTransaction || command.isWrite ? lanes?.writes : lanes?.reads)?.unmeasuredSlot(
+      command.isWrite,
+    );
+    if (slot !== undefined) work?.start();
+    return slot;
   }
 
   /** Creates the permit of a request, which must then be acquired or awaited. */

@@ -37,8 +37,17 @@ export interface PermitRequest {
   readonly isUrgent: boolean;
 }
 
+/** A request's place in the window, as the channel sees it. */
+export interface Slot {
+  readonly isWrite: boolean;
+  readonly work: Work | undefined;
+  /** Called when the channel takes the request. It then calls `settle()` once. */
+  enterChannel(): void;
+  settle(isError: boolean, outcome: unknown, responseBytes: number): void;
+}
+
 /** One request's place in a lane: first in the queue, if the window is full, and then in the window. */
-export class Permit implements Sample, Queued, HeapEntry, AbortListener, WaitingRequest {
+export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, WaitingRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly work: Work;
   readonly deadline: Deadline;
@@ -81,6 +90,10 @@ export class Permit implements Sample, Queued, HeapEntry, AbortListener, Waiting
   /** Part of `AbortListener`. */
   get isDone(): boolean {
     return this.state !== "queued";
+  }
+
+  enterChannel(): void {
+    this.isInChannel = true;
   }
 
   onAbort(): void {
@@ -143,6 +156,9 @@ export class Lane {
   /** The requests in flight that cannot be parked, oldest first. */
   readonly #sent = new WaiterList<Permit>();
   #sentAt = -Infinity;
+  readonly #readSlot = this.#createSlot(false);
+  readonly #writeSlot = this.#createSlot(true);
+  #unmeasured = 0;
   #inFlight = 0;
   #writesInFlight = 0;
   /** Requests allowed in flight beyond the `UNPROVEN_` limits, earned by responses. */
@@ -170,6 +186,18 @@ export class Lane {
 
   get isIdle(): boolean {
     return this.#inFlight + this.#queue.length === 0;
+  }
+
+  /**
+   * Returns a shared slot if the request need only be counted. While many requests are in flight to a store that
+   * is not congested, a sample of them is measured: a `Permit` for each would add a quarter to a small read.
+   */
+  unmeasuredSlot(isWrite: boolean): Slot | undefined {
+    if (this.#inFlight < MIN_SAMPLED_REQUESTS || this.#window.size !== Infinity) return undefined;
+    if (this.#queue.length > 0 || ++this.#unmeasured === SAMPLING_INTERVAL) {
+      return void (this.#unmeasured = 0);
+    }
+    return isWrite ? this.#writeSlot : this.#readSlot;
   }
 
   tryAcquire(permit: Permit, now: number): boolean {
@@ -243,7 +271,7 @@ export class Lane {
       if (this.#window.size < size) {
         this.#proven = 0;
         this.#needsReport = true;
-      } else if (mayGrow && !isError) this.#proven += 3;
+      } else if (mayGrow && !isError) this.#proven += PROVEN_PER_RESPONSE;
       if (permit.outcome === "served") {
         this.#deviationMs += (Math.abs(elapsedMs - this.#latencyMs) - this.#deviationMs) / 4;
         this.#latencyMs += (elapsedMs - this.#latencyMs) / 8;
@@ -264,6 +292,21 @@ export class Lane {
       this.#fail(permit, now, this.error(permit, kind, reason));
     }
     this.#timer.stop();
+  }
+
+  #createSlot(isWrite: boolean): Slot {
+    const count = (change: number): void => {
+      this.#inFlight += change;
+      if (isWrite) this.#writesInFlight += change;
+    };
+    const settle = (isError: boolean): void => {
+      count(-1);
+      this.#queue.recordCompletion();
+      if (this.#queue.length === 0) return;
+      if (!isError && this.#window.size === Infinity) this.#proven += PROVEN_PER_RESPONSE;
+      this.#dispatch(this.#deps.clock.now());
+    };
+    return { isWrite, work: undefined, enterChannel: () => count(1), settle };
   }
 
   #hasRoom(permit: Permit, now: number): boolean {
@@ -293,8 +336,9 @@ export class Lane {
     const readMs = latencyMs + this.#deviationMs;
     const writeMs = latencyMs + Math.max(latencyMs / 2, 4 * this.#deviationMs);
     const neededMs = work.isTransaction && !work.isStarted ? 3 * writeMs : isWrite ? writeMs : readMs;
-    // A call with half of its time left is always sent, so that an outdated estimate gets corrected.
-    return expiresAt - now < Math.min(neededMs, timeoutMs / 2);
+    // The estimate counts for at most half of the timeout, so that an outdated one gets corrected.
+    const laterWaitsMs = work.isTransaction && !work.isStarted ? 2 * this.#queue.startedWaitMs(now) : 0;
+    return expiresAt - now < Math.min(neededMs, timeoutMs / 2) + laterWaitsMs;
   }
 
   #acquire(permit: Permit, now: number): void {
@@ -424,6 +468,9 @@ const UNPROVEN_READS = 5_000;
 const MIN_UNPROVEN_WRITES = 128;
 /** How many requests may wait for a store that is not overloaded, when the client is near `maxPendingCalls`. */
 const MAX_CROWDED_LENGTH = 4_096;
+const PROVEN_PER_RESPONSE = 3;
+const MIN_SAMPLED_REQUESTS = 16;
+const SAMPLING_INTERVAL = 16;
 const MIN_PARKING_MS = 100;
 const CALM_MS = 500;
 /** Fewer requests in flight cannot overload a store. */

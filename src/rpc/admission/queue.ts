@@ -114,6 +114,11 @@ export class AdmissionQueue<W extends Queued> {
       : started;
   }
 
+  /** How long started work is waiting for its next request. */
+  startedWaitMs(now: number): number {
+    return now - (this.#started.first?.queuedAt ?? now);
+  }
+
   /** Removes a waiter that is being sent. */
   take(waiter: W): void {
     this.#finishingStreak = waiter.isFinishing ? this.#finishingStreak + 1 : 0;
@@ -181,7 +186,10 @@ export class AdmissionQueue<W extends Queued> {
     const growth = this.#added - this.#completed * GROWTH_RATIO;
     this.#growthStreak = growth > 0 ? this.#growthStreak + 1 : 0;
     this.#excess = Math.max(0, this.#excess * EXCESS_DECAY + growth);
-    const waitMs = (this.#started.length + this.#new.length) * elapsedMs / this.#sent;
+    const waitMs = elapsedMs * Math.max(
+      (this.#started.length + this.#new.length) / this.#sent,
+      this.#starts > 0 ? this.#new.length / this.#starts : 0,
+    );
     if (this.#excess === 0) this.isOverloaded = false;
     else if (this.#growthStreak > 1 && waitMs > MAX_ORDERED_WAIT_MS) this.isOverloaded = true;
     this.#startInterval(now);

@@ -5,7 +5,7 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import type { HeapEntry } from "../../async/time/deadline_heap.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
-import type { Permit } from "../admission/lane.ts";
+import type { Slot } from "../admission/lane.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestTrace } from "../attempt_record.ts";
 import type { BatchItem } from "./wire.ts";
@@ -32,7 +32,7 @@ export interface EntryRequest {
   /** Priority in the queue; higher goes first. */
   readonly priority: number;
   readonly trace?: RequestTrace | undefined;
-  readonly permit?: Permit | undefined;
+  readonly permit?: Slot | undefined;
 }
 
 /**
@@ -52,7 +52,7 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
   readonly priority: number;
   readonly startedAt: number;
   readonly trace: RequestTrace | undefined;
-  readonly permit: Permit | undefined;
+  readonly permit: Slot | undefined;
   container: EntryContainer | undefined;
   heapIndex = -1;
   /** Whether it was written to a stream. */

@@ -3,7 +3,7 @@
 import { Deadline } from "../../async/time/deadline.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { kindOf, TikvError } from "../../errors.ts";
-import type { Permit } from "../admission/lane.ts";
+import type { Slot } from "../admission/lane.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
   type AmbiguousClose,
@@ -49,7 +49,7 @@ export interface ChannelRequest {
   readonly priority: number;
   readonly forwardedHost: string | undefined;
   readonly trace?: RequestTrace | undefined;
-  readonly permit?: Permit | undefined;
+  readonly permit?: Slot | undefined;
 }
 
 export interface ChannelStats {
@@ -102,7 +102,7 @@ export class StoreChannel implements StreamPoolOwner {
     const isBatched = command.batchTag !== undefined && this.#deps.limits.maxBatchSize > 0 &&
       !command.quirks.isUnary && !this.#unaryOnlyCommands.has(command.name);
     const pool = isBatched && !this.#isBatchUnsupported ? this.#selectPool(request, size) : undefined;
-    if (request.permit !== undefined) request.permit.isInChannel = true;
+    request.permit?.enterChannel();
     if (pool === undefined) return this.#sendUnary(request);
     return new Promise((resolve, reject) => pool.submit(request, resolve, reject));
   }

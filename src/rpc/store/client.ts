@@ -11,7 +11,7 @@ import type { DialTimes } from "../../observe/dial_times.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
 import type { Admission } from "../admission/admission.ts";
-import type { Permit } from "../admission/lane.ts";
+import type { Slot } from "../admission/lane.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
@@ -91,7 +91,7 @@ export interface StoreCallOptions extends RequestTrace {
   /** The target region, for capability checks that cover all of its replicas. */
   readonly region?: Replicas | undefined;
   /** The request's place in the congestion window. The channel settles it, if the request gets that far. */
-  readonly permit?: Permit | undefined;
+  readonly permit?: Slot | undefined;
 }
 
 /** Sends commands to store addresses. Region routing and retries belong to `region/`. */
