@@ -166,6 +166,8 @@ export class Lane {
   /** The moving average and mean deviation of the time until a response is processed, as in TCP (RFC 6298). */
   #latencyMs = 0;
   #deviationMs = 0;
+  /** The recent maximum of that time. */
+  #peakMs = 0;
   #respondedAt = -Infinity;
   #isDispatching = false;
   /** The longest wait of a sent request, and the rejections, since the last `admission` event. */
@@ -274,6 +276,7 @@ export class Lane {
       } else if (mayGrow && !isError) this.#proven += PROVEN_PER_RESPONSE;
       if (permit.outcome === "served") {
         this.#deviationMs += (Math.abs(elapsedMs - this.#latencyMs) - this.#deviationMs) / 4;
+        this.#peakMs = Math.max(elapsedMs, this.#peakMs * PEAK_DECAY);
         this.#latencyMs += (elapsedMs - this.#latencyMs) / 8;
       }
     }
@@ -334,7 +337,7 @@ export class Lane {
   #isTooLate({ isWrite, work, expiresAt, timeoutMs }: Permit, now: number): boolean {
     const latencyMs = this.#latencyMs;
     const readMs = latencyMs + this.#deviationMs;
-    const writeMs = latencyMs + Math.max(latencyMs / 2, 4 * this.#deviationMs);
+    const writeMs = Math.max(latencyMs + 4 * this.#deviationMs, PEAK_MARGIN * this.#peakMs);
     const neededMs = work.isTransaction && !work.isStarted ? 3 * writeMs : isWrite ? writeMs : readMs;
     // The estimate counts for at most half of the timeout, so that an outdated one gets corrected.
     const laterWaitsMs = work.isTransaction && !work.isStarted ? 2 * this.#queue.startedWaitMs(now) : 0;
@@ -471,6 +474,8 @@ const MAX_CROWDED_LENGTH = 4_096;
 const PROVEN_PER_RESPONSE = 3;
 const MIN_SAMPLED_REQUESTS = 16;
 const SAMPLING_INTERVAL = 16;
+const PEAK_MARGIN = 1.75;
+const PEAK_DECAY = 0.98;
 const MIN_PARKING_MS = 100;
 const CALM_MS = 500;
 /** Fewer requests in flight cannot overload a store. */
