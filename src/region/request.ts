@@ -151,7 +151,7 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   // A request that processes a whole region takes long without any queue.
   const admission = command.isLong === true ? undefined : options.admission;
   const { address } = args.peer.store;
-  const slot = admission?.trySkip(address, command, operation);
+  const slot = admission?.trySkip(address, command, operation, now);
   if (admission === undefined || slot !== undefined) return send(options, args, { now, body, permit: slot });
   const permit = admission.permit(address, {
     command,

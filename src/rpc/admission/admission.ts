@@ -38,7 +38,12 @@ export class Admission {
   }
 
   /** Returns a slot if the request can be sent now and needs no permit; see `Lane.unmeasuredSlot()`. */
-  trySkip(address: string, command: Descriptor<unknown, unknown>, operation: Operation): Slot | undefined {
+  trySkip(
+    address: string,
+    command: Descriptor<unknown, unknown>,
+    operation: Operation,
+    now: number,
+  ): Slot | undefined {
     const { existingWork: work } = operation;
     const isTransaction = work?.isTransaction === true;
     // The outcome of a transaction depends on what becomes of each of its writes.
@@ -46,6 +51,7 @@ export class Admission {
     const lanes = this.#stores.get(address);
     const slot = (isTransaction || command.isWrite ? lanes?.writes : lanes?.reads)?.unmeasuredSlot(
       command.isWrite,
+      now,
     );
     if (slot !== undefined) work?.start();
     return slot;

@@ -194,7 +194,9 @@ export class Lane {
    * Returns a shared slot if the request need only be counted. While many requests are in flight to a store that
    * is not congested, a sample of them is measured: a `Permit` for each would add a quarter to a small read.
    */
-  unmeasuredSlot(isWrite: boolean): Slot | undefined {
+  unmeasuredSlot(isWrite: boolean, now: number): Slot | undefined {
+    // At the first sign of a queue, every request is checked.
+    if (now - (this.#sent.first?.sentAt ?? now) > MAX_SAMPLED_LATENCY_MS) return undefined;
     if (this.#inFlight < MIN_SAMPLED_REQUESTS || this.#window.size !== Infinity) return undefined;
     if (this.#queue.length > 0 || ++this.#unmeasured === SAMPLING_INTERVAL) {
       return void (this.#unmeasured = 0);
@@ -473,6 +475,7 @@ const MIN_UNPROVEN_WRITES = 128;
 const MAX_CROWDED_LENGTH = 4_096;
 const PROVEN_PER_RESPONSE = 3;
 const MIN_SAMPLED_REQUESTS = 16;
+const MAX_SAMPLED_LATENCY_MS = 75;
 const SAMPLING_INTERVAL = 16;
 const PEAK_MARGIN = 1.75;
 const PEAK_DECAY = 0.98;
