@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Changes are applied in memory and buffered, then appended to the write-ahead log as one atomic record
 // before any server sends its next message. A client therefore never observes state that a crash could lose.
+//
+// `guard()` wraps every service for this, and methods of `Playground` append their changes before they return.
+// Large tables report changes through `onChange` hooks; small ones are compared with their last encoding.
 
 import { systemRandom } from "../../async/time/clock.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
