@@ -110,7 +110,7 @@ export async function sendItems<T, I, O>(
     if (response === STALE) return await shardItems(items, { regions, operation: child, keyOf, toBatches });
     onResponse(response, items);
     return undefined;
-  }, { operation, concurrency });
+  }, { operation, concurrency, isIndependent: true });
 }
 
 /** A range request, to be split by region. */
@@ -141,7 +141,7 @@ export async function sendRange<I, O>(
     }
     onResponse(response);
     return undefined;
-  }, { operation, concurrency });
+  }, { operation, concurrency, isIndependent: true });
 }
 
 export interface LazyBatcherOptions<T> {

@@ -173,6 +173,8 @@ export interface ShardRunOptions {
   readonly operation: Operation;
   /** Maximum shards in flight. */
   readonly concurrency: number;
+  /** Whether a shard's write takes effect even if another shard fails, unlike a prewrite. */
+  readonly isIndependent?: boolean | undefined;
 }
 
 /**
@@ -182,8 +184,9 @@ export interface ShardRunOptions {
 export async function runShards<P>(
   shards: readonly P[] | ShardSource<P>,
   work: ShardHandler<P>,
-  { operation, concurrency }: ShardRunOptions,
+  options: ShardRunOptions,
 ): Promise<void> {
+  const { operation } = options;
   const source = "next" in shards ? shards : undefined;
   let pendingShards = "next" in shards ? await shards.next(operation) : shards;
   const isExhausted = source === undefined || source.isDone;
@@ -192,7 +195,7 @@ export async function runShards<P>(
     pendingShards = await work(pendingShards[0] as P, operation) ?? [];
   }
   if (pendingShards.length > 0) {
-    await new ShardRunner(work, { operation, concurrency }, isExhausted ? undefined : source).run(
+    await new ShardRunner(work, options, isExhausted ? undefined : source).run(
       pendingShards,
     );
   }
@@ -207,6 +210,7 @@ class ShardRunner<P> {
   readonly #work: ShardHandler<P>;
   readonly #parent: Operation;
   readonly #concurrency: number;
+  readonly #isIndependent: boolean;
   readonly #source: ShardSource<P> | undefined;
   readonly #abortController = new AbortController();
   readonly #deadline: Deadline;
@@ -221,12 +225,13 @@ class ShardRunner<P> {
 
   constructor(
     work: ShardHandler<P>,
-    { operation, concurrency }: ShardRunOptions,
+    { operation, concurrency, isIndependent = false }: ShardRunOptions,
     source: ShardSource<P> | undefined,
   ) {
     this.#work = work;
     this.#parent = operation;
     this.#concurrency = concurrency;
+    this.#isIndependent = isIndependent;
     this.#source = source;
     this.#deadline = operation.deadline.withSignal(this.#abortController.signal);
     this.#timeSlicer = new TimeSlicer(operation.deadline.clock);
@@ -240,10 +245,15 @@ class ShardRunner<P> {
     // Release the listeners on the shards' signals.
     this.#abortController.abort(DONE_REASON);
     if (this.#failure === undefined) return;
-    // On timeout or abort, any shard's write may have been applied. Otherwise the first failure is reported,
-    // and the shards canceled because of it do not make the call undetermined.
-    if (this.#isUndetermined && this.#parent.deadline.isExpired()) this.#parent.markUndetermined("in-flight");
-    throw this.#failure.error;
+    const { error } = this.#failure;
+    // On timeout or abort, any shard's write may have been applied. A transient error would invite a retry,
+    // which an independent write in flight could overwrite. Otherwise the first failure is reported, and the
+    // shards canceled because of it do not make the call undetermined.
+    const invitesRetry = this.#isIndependent && TikvError.is(error) && error.retry === "call";
+    if (this.#isUndetermined && (invitesRetry || this.#parent.deadline.isExpired())) {
+      this.#parent.markUndetermined("in-flight");
+    }
+    throw error;
   }
 
   #add(shards: readonly P[]): void {
@@ -301,6 +311,8 @@ class ShardRunner<P> {
     try {
       const replacements = await this.#work(shard, operation) ?? [];
       const [firstReplacement] = replacements;
+      // The replacements of a shard whose response was lost may never be sent.
+      if (this.#isIndependent && operation.isUndetermined) this.#isUndetermined = true;
       // A shard that was not split keeps its backoff state.
       if (replacements.length === 1 && firstReplacement !== undefined) {
         this.#queue.unshift({ shard: firstReplacement, operation });
