@@ -15,6 +15,7 @@ import {
   type TxnSettings,
 } from "./transaction/options.ts";
 import { ClientContention } from "./contention/client_contention.ts";
+import { LEASE_MS } from "./contention/key_queue.ts";
 import { confirmLockValues, PRE_LOCK_TTL_MS } from "./contention/pre_locks.ts";
 import { Reservation } from "./contention/reservation.ts";
 import { type TxnContext } from "./context.ts";
@@ -85,7 +86,6 @@ export class Transactions {
           "pipelined transactions take no pessimistic locks",
       );
     }
-    const { clock } = session.settings.environment;
     const canLock = settings.pipelined === undefined;
     let reservation: Reservation | undefined;
     const call = { timeoutMs: options.timeoutMs, signal: options.signal };
@@ -123,8 +123,9 @@ export class Transactions {
             // therefore fails instead, and the retry waits with pessimistic locks.
             const abortOnLockWait = !isPessimistic && canLock && (canRetry || hooks.hasPreLocks);
             const rangeLockRole = hooks.hasPreLocks ? "holds" : canRetry ? "yields" : undefined;
+            const maxLockWaitMs = hooks.hasPreLocks && canRetry ? LEASE_MS : undefined;
             const core = await this.#open(
-              { ...settings, isPessimistic, abortOnLockWait, rangeLockRole },
+              { ...settings, isPessimistic, abortOnLockWait, maxLockWaitMs, rangeLockRole },
               attemptOperation,
               hooks,
             );
@@ -140,7 +141,7 @@ export class Transactions {
                   revealKeys: session.settings.revealKeys,
                 }),
               prepare: (attemptOperation) => hooks.prepare(core, attemptOperation),
-              enclose: (callback) => hooks.enclose(callback, clock.now()),
+              enclose: (callback) => hooks.enclose(callback),
               confirmReads: (attemptOperation) => confirmLockValues(core, attemptOperation),
               finish: (attemptOperation) => core.finish(attemptOperation),
               abandon: (reason, attemptOperation) => core.abandon(reason, attemptOperation),

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type ContextVariable, contextVariable } from "../../async/context.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import { ContendedKeys } from "./contended_keys.ts";
 import { KeyQueue } from "./key_queue.ts";
 
 /** The contention state that the `transaction()` calls of one client share. */
 export class ClientContention {
+  readonly clock: Clock;
   /** The keys that other clients contend for. A permit does not exclude those clients. */
   readonly remoteKeys: ContendedKeys;
   readonly queue: KeyQueue;
@@ -14,13 +14,12 @@ export class ClientContention {
   readonly stalledKeys: ContendedKeys;
   /** Admits one attempt per stalled key to wait for it in TiKV. */
   readonly stallQueue: KeyQueue;
-  /** The `Reservation` whose callback is running in the current async context. */
-  readonly enclosing: ContextVariable<object> | undefined = contextVariable();
   /** A ring buffer with the startTs of the latest commit attempts. */
   readonly #localTxns: bigint[] = [];
   #localTxnCount = 0;
 
   constructor(clock: Clock) {
+    this.clock = clock;
     this.remoteKeys = new ContendedKeys(clock);
     this.queue = new KeyQueue(clock, this.remoteKeys);
     this.stalledKeys = new ContendedKeys(clock);

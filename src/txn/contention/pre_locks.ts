@@ -4,9 +4,10 @@
 // conflicts as an optimistic transaction that began at readTs.
 //
 // The values in the lock responses serve the callback's reads. They equal the snapshot at readTs unless a
-// lock was lost or expired, as in a leader failover, and the key was then written. A prewrite of the locked keys fails
-// in that case (`for_update_ts_constraints` and `amend_pessimistic_lock` in TiKV's `actions/prewrite.rs`).
-// Every other outcome that the caller can see first passes `confirmLockValues()`.
+// lock was lost or expired, as in a leader failover, and the key was then written. A prewrite of the locked
+// keys fails in that case (`for_update_ts_constraints` and `amend_pessimistic_lock` in TiKV's
+// `actions/prewrite.rs`). Every other outcome that the caller can see first passes `confirmLockValues()`. That
+// includes the locks without values, since an insert fails if its lock found the key.
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
@@ -25,12 +26,6 @@ export interface PreLockRequest {
   /** The longest wait for one key. */
   readonly waitMs: number;
   readonly returnsValues: boolean;
-}
-
-export interface PreLocks {
-  readonly locked: readonly LockedKey[];
-  /** Whether the requests had `returnsValues`. */
-  readonly hasValues: boolean;
 }
 
 /** Equals the TTL of a small prewrite. */
@@ -72,17 +67,16 @@ export function canServeReads(keys: readonly Uint8Array[], { pointReads }: ReadW
 /** Moves the read timestamp past the pre-locks. In pessimistic mode they become ordinary locks. */
 export async function advanceSnapshot(
   data: TransactionData,
-  { locked, hasValues, prediction }: PreLocks & { readonly prediction: ReadWriteSet },
+  { locked, prediction }: { readonly locked: readonly LockedKey[]; readonly prediction: ReadWriteSet },
   operation: Operation,
 ): Promise<void> {
+  const hasValues = canServeReads(locked.map(({ target }) => target.key), prediction);
   // A TSO request prolongs the hold on the keys, and is needed only to keep the snapshot of other keys recent.
   const hasOtherKeys = prediction.hasScan || !hasValues || locked.length < prediction.keys.size;
-  const readKeys = new KeySet(hasValues ? prediction.pointReads : []);
   const ts = hasOtherKeys ? await data.txn.session.oracle.timestamp(operation) : 0n;
   data.assertActive("lock keys");
   const { forUpdateTs } = data.locks;
-  const values = locked.filter(({ target }) => readKeys.has(target.key));
-  data.reads.setTs((ts > forUpdateTs ? ts : forUpdateTs) as Timestamp, values);
+  data.reads.setTs((ts > forUpdateTs ? ts : forUpdateTs) as Timestamp, locked, new KeySet(prediction.pointReads));
   if (data.settings.isPessimistic) data.locks.doneFair();
 }
 
@@ -98,18 +92,16 @@ export function adoptLocks({ settings, buffer, locks }: TransactionData): boolea
   return locks.size > 0;
 }
 
-/** Throws a write conflict if a value from a lock response differs from the snapshot at readTs. */
+/** Throws a write conflict if a lock response differs from the snapshot at readTs. */
 export async function confirmLockValues(data: TransactionData, operation: Operation): Promise<void> {
   const { reads, txn } = data;
   if (reads.lockValues.length === 0) return;
   const source = data.validationSource(reads.ts, () => Infinity);
   const stored = await source.batchGet(reads.lockValues.map(({ target }) => target.key), operation);
-  for (const { target: { key }, value } of reads.lockValues) {
+  for (const { target: { key }, exists, value } of reads.lockValues) {
     const current = stored.get(key);
-    if (current === undefined || value === undefined ? current === value : equalBytes(current, value)) {
-      continue;
-    }
-    throw readConflictError(txn, { key, range: undefined, change: "updated" });
+    const isSame = current && value ? equalBytes(current, value) : exists === stored.has(key);
+    if (!isSame) throw readConflictError(txn, { key, range: undefined, change: "updated" });
   }
   reads.lockValues = [];
 }

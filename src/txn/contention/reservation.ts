@@ -15,11 +15,13 @@
 // - Every wait that holds a reservation is bounded. If a pre-lock is not granted in time, the attempt returns
 //   to `unreserved` and marks the key as stalled. One attempt then waits for that key alone and locks it
 //   first, and the others that need it wait for that attempt. A commit fails on a lock instead of waiting.
-// - A lease bounds the callback. A pessimistic transaction keeps its locks beyond it, like its own.
-// - A transaction that a reserved callback starts goes to the front of the queue, and releases the
-//   enclosing reservation if it needs one of its keys.
+// - A lease bounds the callback. A pessimistic transaction keeps its locks beyond it, since one is its
+//   primary. Instead, its locking calls fail with a write conflict if they wait for as long as a base lease.
+// - A transaction that a reserved callback starts, on any client, goes to the front of its queue. It releases
+//   the enclosing reservation if it needs one of its keys, and its duration does not extend the next lease.
 // - Pre-locks have a short TTL, so that a crash blocks their keys no longer than a prewrite would.
 
+import { contextVariable } from "../../async/context.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
@@ -28,12 +30,13 @@ import { redactKey } from "../../bytes/redact.ts";
 import { DeadlockError, LockWaitTimeoutError, TimeoutError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BackgroundTask } from "../context.ts";
+import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import type { ClientContention } from "./client_contention.ts";
 import { chooseLocks, commitActionOf, type ReservationState } from "./decisions.ts";
 import { type KeyClaim, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
-import { advanceSnapshot, canServeReads, MAX_BATCH_MS, preLock, type PreLocks } from "./pre_locks.ts";
+import { advanceSnapshot, canServeReads, MAX_BATCH_MS, preLock } from "./pre_locks.ts";
 import { predict, type Prediction } from "./prediction.ts";
 import { type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
 
@@ -55,7 +58,7 @@ export class Reservation implements AttemptHooks {
   /** The prediction for the next attempt. */
   next: Prediction | undefined;
   readonly #options: ReservationOptions;
-  readonly #enclosing: Reservation | undefined;
+  #enclosing = RUNNING?.getStore();
   /** Background commits and rollbacks that still hold locks on the keys. */
   readonly #tasks: Promise<void>[] = [];
   #state: State = UNRESERVED;
@@ -65,14 +68,14 @@ export class Reservation implements AttemptHooks {
   #lockKeys: readonly Uint8Array[] = [];
   /** Taken before the commit adds the pre-locks to the write buffer. */
   #accessed: ReadWriteSet | undefined;
-  /** When the callback was called. Unset if it starts another transaction, whose waits must not extend the lease. */
-  #calledAt: number | undefined;
+  readonly #createdAt: number;
+  /** When the callback was called, plus the time spent in the transactions that it started. */
+  #calledAt = Infinity;
 
   constructor(options: ReservationOptions) {
     this.#options = options;
     this.next = options.prediction;
-    this.#enclosing = options.contention.enclosing?.getStore() as Reservation | undefined;
-    if (this.#enclosing !== undefined) this.#enclosing.#calledAt = undefined;
+    this.#createdAt = options.contention.clock.now();
   }
 
   get hasPreLocks(): boolean {
@@ -113,10 +116,10 @@ export class Reservation implements AttemptHooks {
     if (prediction === undefined) return;
     const { pointReads, leaseMs } = prediction;
     this.#core = core;
-    const preLocks = this.hasPreLocks &&
+    const locked = this.hasPreLocks &&
       await core.runLocking(operation, () => this.#lock(core, prediction, operation));
-    if (preLocks) {
-      await advanceSnapshot(core, { ...preLocks, prediction }, operation);
+    if (locked) {
+      await advanceSnapshot(core, { locked, prediction }, operation);
       this.#state = { name: "locked", permit: this.#permit as Permit };
       this.#state.permit.renew(leaseMs, () => this.#release());
     }
@@ -126,16 +129,17 @@ export class Reservation implements AttemptHooks {
   }
 
   /** Runs the callback, so that the transactions it starts can find this reservation. */
-  enclose<T>(callback: () => T, now: number): T {
-    this.#calledAt = now;
-    const { enclosing } = this.#options.contention;
-    return this.#permit === undefined || enclosing === undefined ? callback() : enclosing.run(this, callback);
+  enclose<T>(callback: () => T): T {
+    this.#calledAt = this.#options.contention.clock.now();
+    return this.#permit === undefined || RUNNING === undefined ? callback() : RUNNING.run(this, callback);
   }
 
   /** Releases the permit once the attempt's locks are gone, so that the next waiter's reads do not back off. */
   end(): void {
-    const [permit, core] = [this.#permit, this.#core];
-    this.#core = undefined;
+    const [permit, core, outer] = [this.#permit, this.#core, this.#enclosing];
+    if (outer !== undefined) outer.#calledAt += this.#options.contention.clock.now() - this.#createdAt;
+    // A timer that the callback has started can retain this object.
+    this.#core = this.#enclosing = undefined;
     this.#state = ENDED;
     if (permit === undefined) return;
     // Without pre-locks, the next waiter starts at the commit point. With them, it would block on the locks.
@@ -181,13 +185,12 @@ export class Reservation implements AttemptHooks {
 
   onRollback(data: TransactionData, error: unknown): void {
     const { contention, prediction: previous } = this.#options;
-    const now = data.txn.session.settings.environment.clock.now();
     this.next = predict({ previous, contention }, {
       error,
       accessed: () => this.#accessed ?? this.#readWriteSetOf(data),
       wasAlone: this.#permit?.isHot === true,
       isRequeued: error instanceof QueuedConflictError,
-      durationMs: now - (this.#calledAt ?? now),
+      durationMs: Math.max(0, contention.clock.now() - this.#calledAt),
     });
   }
 
@@ -222,7 +225,7 @@ export class Reservation implements AttemptHooks {
     core: TransactionCore,
     prediction: Prediction,
     operation: Operation,
-  ): Promise<PreLocks | undefined> {
+  ): Promise<LockedKey[] | undefined> {
     const { stalledKeys } = this.#options.contention;
     const returnsValues = canServeReads(this.#lockKeys, prediction);
     for (let waitMs = LOCK_WAIT_MS;; waitMs = Math.min(2 * waitMs, MAX_LOCK_WAIT_MS)) {
@@ -238,8 +241,7 @@ export class Reservation implements AttemptHooks {
           stalledKeys.delete(stalledKey);
           permit.release();
         }
-        const rest = await preLock(core, { keys: this.#lockKeys, waitMs, returnsValues }, operation);
-        return { locked: first.concat(rest), hasValues: returnsValues };
+        return first.concat(await preLock(core, { keys: this.#lockKeys, waitMs, returnsValues }, operation));
       } catch (error) {
         // Renew the mark, so that the next waiter takes over without reserving its other keys.
         if (stalledKey !== undefined && core.locks.size === 0) stalledKeys.add(stalledKey);
@@ -265,6 +267,8 @@ export class Reservation implements AttemptHooks {
 
   #releaseEnclosing(keys: ReadWriteSet["keys"]): void {
     for (let outer = this.#enclosing; outer !== undefined; outer = outer.#enclosing) {
+      // The same key on another client can belong to another cluster or keyspace.
+      if (outer.#options.contention !== this.#options.contention) continue;
       const outerKeys = outer.#options.prediction?.keys;
       if ([...keys].some(([key, access]) => access !== "read" && outerKeys?.has(key))) outer.#release();
     }
@@ -315,6 +319,9 @@ function claimsOf(keys: ReadWriteSet["keys"], isExclusive?: (key: Uint8Array) =>
 
 /** Thrown instead of sending a commit. */
 class QueuedConflictError extends WriteConflictError {}
+
+/** The reservation whose callback is running in the current async context. */
+const RUNNING = contextVariable<Reservation>();
 
 const UNRESERVED: State = { name: "unreserved" };
 const RELEASED: State = { name: "released" };

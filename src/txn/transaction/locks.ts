@@ -8,6 +8,7 @@ import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { needsLock } from "../pessimistic/pessimistic.ts";
+import { lockConflictError } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionData } from "./data.ts";
@@ -88,9 +89,10 @@ async function lockPessimistic(
   // Missing keys stay unlocked, so fetch the statement's read timestamp first. If such a key is inserted
   // later, locking it then reports a conflict.
   if (onlyIfExists) await statement?.source(operation);
+  const maxWaitMs = waitMs === Infinity ? data.settings.maxLockWaitMs : undefined;
   const options = {
     forUpdateTs: statement?.readTs,
-    waitMs,
+    waitMs: maxWaitMs ?? waitMs,
     isShared,
     returnsValues: values,
     // Always request existence: a later insert needs it, and a held lock is not requested again.
@@ -103,6 +105,9 @@ async function lockPessimistic(
     locked = await locks.lock(targets, options, operation);
   } catch (error) {
     if (!operation.deadline.isAbortReason(error)) statement?.onLockFailure(error, targets);
+    if (maxWaitMs !== undefined && error instanceof LockWaitTimeoutError) {
+      throw lockConflictError(data.txn, { key: error.key, lockVersion: error.lockTs });
+    }
     // Record the read: the caller may catch the error and rely on the key's existence.
     if (error instanceof KeyExistsError) {
       log?.addKey({ key: error.key, exists: true, value: undefined, ts: 0n });

@@ -48,7 +48,7 @@ export class TransactionReads {
    * this.
    */
   lastScan: { readonly range: KeyRange; readonly limit: number } | undefined;
-  /** The pre-locks whose values serve reads and are not confirmed yet; see `contention/pre_locks.ts`. */
+  /** The responses to pre-locks that are not confirmed yet; see `contention/pre_locks.ts`. */
   lockValues: readonly LockedKey[] = NO_LOCKS;
   readonly #options: TransactionReadsOptions;
   #snapshot: SnapshotSource;
@@ -96,12 +96,13 @@ export class TransactionReads {
     return this.statement?.log ?? this.#options.readSet?.main;
   }
 
-  /** Advances the read timestamp after pre-locks, and caches their values. */
-  setTs(ts: Timestamp, lockValues: readonly LockedKey[]): void {
+  /** Advances the read timestamp after pre-locks, and caches their values for `readKeys`. */
+  setTs(ts: Timestamp, lockValues: readonly LockedKey[], readKeys: KeySet): void {
     this.#ts = ts;
     this.#snapshot = this.at(ts);
     this.lockValues = lockValues;
-    for (const { target, value } of lockValues) {
+    for (const { target, exists, value } of lockValues) {
+      if (!readKeys.has(target.key) || (exists !== false && value === undefined)) continue;
       this.#snapshot.cache?.set(target.key, value && { value, commitTs: 0n });
     }
   }

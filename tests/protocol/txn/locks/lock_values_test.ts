@@ -129,3 +129,27 @@ for (const [name, read] of Object.entries(READS)) {
     });
   }
 }
+
+test("an insert does not fail because a lost pre-lock found the key", async () => {
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
+  const { client: other, cluster } = fixture;
+  let [attempts, isArmed] = [0, true];
+  const client = await fixture.open({
+    interceptors: [async (call, next) => {
+      const response = await next(call);
+      if (isArmed && call.method === "KvPessimisticLock") {
+        isArmed = false;
+        cluster.losePessimisticLocks("a");
+        await run(other, (txn) => txn.delete("a"));
+      }
+      return response;
+    }],
+  });
+  await fixture.run(run(client, async (txn) => {
+    // "z" is read but not locked, so the locks return no values.
+    const values = await txn.batchGet(["a", "z"]);
+    if (!values.has("a")) txn.insert("a", 2n);
+    if (++attempts === 1) await run(other, (inner) => inner.put("a", 1n));
+  }));
+  assert.deepEqual([isArmed, await fixture.run(run(other, (txn) => txn.get("a")))], [false, 2n]);
+});

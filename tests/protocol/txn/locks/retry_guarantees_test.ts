@@ -158,6 +158,26 @@ for (
   });
 }
 
+test("a pessimistic retry does not keep its pre-locks while its callback waits for a locked row", async () => {
+  await using fixture = await start();
+  const clientOf = await openClients(fixture, 2);
+  const call = (caller: number) =>
+    run(clientOf(caller), (txn) => txn.increment("count")).then(() => fixture.sleep(100));
+  const slowestMs = await slowestDuring(fixture, { callers: 4, call }, async () => {
+    const holder = await fixture.client.begin({ mode: "pessimistic" });
+    await holder.lock(["item"]);
+    let attempts = 0;
+    const order = run(fixture.client, async (txn) => {
+      txn.put("count", (await txn.get("count") ?? 0n) + 1n);
+      await (++attempts === 1 ? call(1) : txn.increment("item"));
+    }, { mode: "pessimistic" });
+    await fixture.sleep(6_000);
+    await holder.rollback();
+    await order;
+  });
+  assert.ok(slowestMs < 1_500, `${slowestMs} ms`);
+});
+
 test("a silent store does not block the pre-locked keys of another store until the timeout", async () => {
   await using fixture = await start();
   const clientOf = await openClients(fixture, 2);
@@ -195,6 +215,39 @@ for (const clients of [1, 2]) {
     assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("stock"))), 80n);
   });
 }
+
+test("a transaction of another client inside a callback does not wait for a lease", async () => {
+  await using fixture = await start();
+  const clientOf = await openClients(fixture, 2);
+  let slowestMs = 0;
+  await fixture.run(times(8, async (caller) => {
+    for (let call = 0; call < 4; call++) {
+      const startedAt = fixture.clock.now();
+      await run(clientOf(caller), async (txn) => {
+        await txn.increment("stock");
+        if ((caller + call) % 8 === 0) await txn.increment("id");
+        else await run(clientOf(caller + 1), (inner) => inner.increment("id"));
+      });
+      slowestMs = Math.max(slowestMs, fixture.clock.now() - startedAt);
+    }
+  }));
+  assert.ok(slowestMs < 1_000, `${slowestMs} ms`);
+});
+
+test("the lease grows for a callback that starts a transaction and is slower than at first", async () => {
+  await using fixture = await start();
+  const clientOf = await openClients(fixture, 2);
+  const call = () =>
+    run(clientOf(1), (txn) => txn.increment("hot"), { mode: "pessimistic" }).then(() => fixture.sleep(100));
+  let attempts = 0;
+  await slowestDuring(fixture, { callers: 1, call }, () =>
+    run(fixture.client, async (txn) => {
+      await txn.increment("hot");
+      await run(fixture.client, (inner) => inner.increment("id"));
+      await fixture.sleep(++attempts === 1 ? 200 : 2_000);
+    }));
+  assert.equal(attempts, 3);
+});
 
 test("a transaction inside a callback does not wait for the lease of the keys that both need", async () => {
   await using fixture = await start();
