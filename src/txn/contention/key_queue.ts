@@ -2,7 +2,7 @@
 // An in-process reader-writer lock table that schedules the retries of conflicting transactions. It is only
 // an optimization: TiKV still detects every conflict.
 
-import type { Clock, Timer } from "../../async/time/clock.ts";
+import type { Clock } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { ContendedKeys } from "./contended_keys.ts";
@@ -14,20 +14,17 @@ export interface KeyClaim {
   readonly isWrite: boolean;
 }
 
-/** The local latches on all keys of one attempt. */
+/** An attempt's hold on all its keys. It expires after `LEASE_MS`, unless it is renewed. */
 export interface Permit {
   /** Whether one of the keys had local contention when the permit was granted. */
   readonly isHot: boolean;
-  /** The previous holders of these keys that committed and called `handOver()`; at most one per key. */
+  /** The previous holders of these keys that passed a commit to `end()`; at most one per key. */
   readonly predecessors: readonly PendingCommit[];
-  /**
-   * Releases the keys at the commit point, while the transaction's locks are still being committed in the
-   * background.
-   */
-  handOver(startTs: bigint, commitTs: bigint): void;
   /** Restarts the lease, which does not regain released keys. `onExpired` is called unless `release()` is. */
   renew(leaseMs: number, onExpired?: () => void): void;
-  /** Releases the keys, once the attempt has no locks left in TiKV. Idempotent. */
+  /** Releases the keys once `cleanup` has removed the attempt's locks in TiKV, or at once with a `commit`. */
+  end(cleanup: Promise<unknown>, commit?: Omit<PendingCommit, "done">): void;
+  /** Idempotent. */
   release(): void;
 }
 
@@ -37,18 +34,6 @@ export interface PendingCommit {
   readonly commitTs: bigint;
   /** Resolves when the transaction's locks are committed, or when its permit expires. */
   readonly done: Promise<void>;
-}
-
-export interface AcquireOptions {
-  readonly deadline: Deadline;
-  /**
-   * Whether the attempt can still commit. A finished attempt may keep its permit during background cleanup.
-   */
-  readonly isActive: () => boolean;
-  /** The permit expires this long after it is granted. */
-  readonly leaseMs?: number | undefined;
-  /** Enters at the front of each key's queue. */
-  readonly hasPriority?: boolean | undefined;
 }
 
 /** The base duration of a lease, which breaks the deadlocks that neither TiKV nor this client can detect. */
@@ -78,89 +63,59 @@ export class KeyQueue {
     return this.#keys.size === 0 && this.#remoteKeys.isEmpty;
   }
 
-  /**
-   * Whether committing with this claim would conflict with an attempt that holds or waits for the key. Always
-   * false for a key without contention.
-   */
+  /** Whether the key is contended, and a commit with this claim would conflict with a holder or waiter. */
   isQueued({ key, isWrite }: KeyClaim): boolean {
     const state = this.#keys.get(key);
     if (state === undefined || (!state.isHot && !this.#remoteKeys.has(key))) return false;
     if (isWrite && state.waiting.size > 0) return true;
-    for (const holder of state.holders) {
-      if (!isWrite && !holder.isWrite) break;
-      if (holder.entry.isActive()) return true;
-    }
-    return false;
+    return conflictsWithHolder({ state, isWrite }) && [...state.holders].some(({ entry }) => !entry.hasEnded);
   }
 
-  /** Waits for a permit for the claimed keys, which must be distinct. */
-  acquire(
-    keys: readonly KeyClaim[],
-    { deadline, isActive, leaseMs = LEASE_MS, hasPriority = false }: AcquireOptions,
-  ): Promise<Permit> {
-    return new Promise((resolve, reject) => {
-      let stopWaiting = (): void => {};
-      const entry: QueuedAttempt = {
-        sequence: hasPriority ? -++this.#sequence : this.#sequence++,
-        claims: [],
-        deadline,
-        isRequeued: false,
-        isActive,
-        start: () => {
-          stopWaiting();
-          const startedAt = this.#clock.now();
-          const released = Promise.withResolvers<void>();
-          const end = (heldMs?: number): void => {
-            lease.cancel();
-            released.resolve();
-            this.#remove(entry, heldMs);
-          };
-          const startLease = (ms: number, onExpired?: () => void): Timer =>
-            this.#clock.timer(ms, () => (end(), onExpired?.()), { background: true });
-          let lease = startLease(leaseMs);
-          const release = (): void => end(this.#clock.now() - startedAt);
-          resolve({
-            isHot: entry.claims.some(({ state }) => state.isHot),
-            predecessors: entry.claims.flatMap(({ state }) => state.lastCommit ?? []),
-            handOver: (startTs, commitTs) => {
-              for (const { state, isWrite } of entry.claims) {
-                if (isWrite) state.lastCommit = { startTs, commitTs, done: released.promise };
-              }
-              this.#remove(entry, this.#clock.now() - startedAt);
-            },
-            renew: (ms, onExpired) => {
-              lease.cancel();
-              lease = startLease(ms, onExpired);
-            },
-            release,
-          });
-        },
-      };
-      entry.claims = keys.map((claim) => this.#enqueue(entry, claim));
-      if (tryGrant(entry)) return;
-      stopWaiting = deadline.onExpired(QUEUE_WAIT_ACTION, (reason) => {
-        this.#remove(entry);
-        reject(reason);
-      });
-    });
+  /** Waits for a permit for distinct keys. With `hasPriority`, it enters at the front of their queues. */
+  acquire(keys: readonly KeyClaim[], deadline: Deadline, hasPriority = false): Promise<Permit> {
+    const { promise, resolve, reject } = Promise.withResolvers<Permit>();
+    let stopWaiting = (): void => {};
+    const onGranted = (): void => (stopWaiting(), resolve(this.#permitOf(entry)));
+    const sequence = hasPriority ? -++this.#sequence : this.#sequence++;
+    const entry: QueuedAttempt = { sequence, claims: [], deadline, onGranted };
+    entry.claims = keys.map((claim) => this.#enqueue(entry, claim));
+    if (tryGrant(entry)) return promise;
+    stopWaiting = deadline.onExpired(QUEUE_WAIT_ACTION, (reason) => (this.#remove(entry), reject(reason)));
+    return promise;
+  }
+
+  #permitOf(entry: QueuedAttempt): Permit {
+    const grantedAt = this.#clock.now();
+    const { promise: done, resolve } = Promise.withResolvers<void>();
+    const release = (heldMs = this.#clock.now() - grantedAt): void => {
+      lease.cancel();
+      resolve();
+      this.#remove(entry, heldMs);
+    };
+    let lease = this.#clock.timer(LEASE_MS, () => release(0), { background: true });
+    return {
+      isHot: entry.claims.some(({ state }) => state.isHot),
+      predecessors: entry.claims.flatMap(({ state }) => state.lastCommit ?? []),
+      renew: (leaseMs, onExpired) => {
+        lease.cancel();
+        lease = this.#clock.timer(leaseMs, () => (release(0), onExpired?.()), { background: true });
+      },
+      end: (cleanup, commit) => {
+        entry.hasEnded = true;
+        void cleanup.then(() => release());
+        if (commit === undefined) return;
+        for (const { state, isWrite } of entry.claims) if (isWrite) state.lastCommit = { ...commit, done };
+        this.#remove(entry, this.#clock.now() - grantedAt);
+      },
+      release: () => release(),
+    };
   }
 
   #enqueue(entry: QueuedAttempt, { key, isWrite }: KeyClaim): QueuedClaim {
-    let state = this.#keys.get(key);
-    if (state === undefined) {
-      state = {
-        key,
-        tickets: 0,
-        window: 0,
-        waiting: new Set(),
-        writers: new Set(),
-        holders: new Set(),
-        isHot: false,
-      };
-      this.#keys.set(key, state);
-    }
+    const state = this.#keys.get(key) ?? new KeyState();
+    this.#keys.add(key, state);
     state.window = this.#remoteKeys.has(key) ? 0 : MAX_OVERTAKES;
-    const claim = { entry, state, isWrite, ticket: state.tickets++ };
+    const claim = { key, isWrite, entry, state, ticket: state.tickets++ };
     state.isHot ||= conflictsWithHolder(claim) || conflictingWaiters(claim).size > 0;
     const [oldest] = state.waiting;
     if (entry.sequence < 0 && oldest !== undefined) {
@@ -177,7 +132,7 @@ export class KeyQueue {
     const removedClaims = entry.claims.splice(0).flatMap((claim) => {
       const { state } = claim;
       for (const set of [state.waiting, state.writers, state.holders]) set.delete(claim);
-      if (state.waiting.size + state.holders.size === 0) this.#keys.delete(state.key);
+      if (state.waiting.size + state.holders.size === 0) this.#keys.delete(claim.key);
       return [claim, ...this.#requeueExpiring(state, 2 * heldMs)];
     });
     const candidates = new Set<QueuedAttempt>();
@@ -192,11 +147,10 @@ export class KeyQueue {
 
   /**
    * Moves waiters whose deadline is less than `neededMs` away from the front of the queue to the back, and
-   * returns their claims. Each waiter is moved at most once. Without this, under overload every permit would
+   * yields their claims. Each waiter is moved at most once. Without this, under overload every permit would
    * go to a call that is about to time out, and none would commit.
    */
-  #requeueExpiring({ waiting }: KeyState, neededMs: number): QueuedClaim[] {
-    const movedClaims: QueuedClaim[] = [];
+  *#requeueExpiring({ waiting }: KeyState, neededMs: number): Iterable<QueuedClaim> {
     for (const { entry } of waiting) {
       if (entry.isRequeued || entry.deadline.remainingMs() >= neededMs) break;
       entry.isRequeued = true;
@@ -204,10 +158,9 @@ export class KeyQueue {
       for (const claim of entry.claims) {
         claim.ticket = claim.state.tickets++;
         for (const set of [claim.state.waiting, claim.state.writers]) if (set.delete(claim)) set.add(claim);
-        movedClaims.push(claim);
+        yield claim;
       }
     }
-    return movedClaims;
   }
 }
 
@@ -217,34 +170,33 @@ interface QueuedAttempt {
   sequence: number;
   claims: QueuedClaim[];
   readonly deadline: Deadline;
-  isRequeued: boolean;
-  readonly isActive: () => boolean;
-  readonly start: () => void;
+  readonly onGranted: () => void;
+  isRequeued?: true;
+  /** It can no longer commit, but keeps its permit during background cleanup. */
+  hasEnded?: true;
 }
 
 /** An attempt's claim in the queue of one key. */
-interface QueuedClaim {
+interface QueuedClaim extends KeyClaim {
   readonly entry: QueuedAttempt;
   readonly state: KeyState;
-  readonly isWrite: boolean;
   ticket: number;
 }
 
 /** The holders and waiters of one key. */
-interface KeyState {
-  readonly key: Uint8Array;
-  tickets: number;
+class KeyState {
+  tickets = 0;
   /** The number of waiters that a claim may overtake. */
-  window: number;
+  window = 0;
   /** The waiting claims, in FIFO order. */
-  waiting: Set<QueuedClaim>;
+  waiting = new Set<QueuedClaim>();
   /** The exclusive claims in `waiting`. */
-  writers: Set<QueuedClaim>;
+  writers = new Set<QueuedClaim>();
   /** One writer, or any number of readers. */
-  readonly holders: Set<QueuedClaim>;
+  readonly holders = new Set<QueuedClaim>();
   /** Whether two claims on the key have conflicted since its queue was last empty. */
-  isHot: boolean;
-  lastCommit?: PendingCommit;
+  isHot = false;
+  lastCommit: PendingCommit | undefined;
 }
 
 function tryGrant(entry: QueuedAttempt): boolean {
@@ -254,11 +206,11 @@ function tryGrant(entry: QueuedAttempt): boolean {
     claim.state.writers.delete(claim);
     claim.state.holders.add(claim);
   }
-  entry.start();
+  entry.onGranted();
   return true;
 }
 
-function conflictsWithHolder({ state, isWrite }: QueuedClaim): boolean {
+function conflictsWithHolder({ state, isWrite }: Pick<QueuedClaim, "state" | "isWrite">): boolean {
   const [holder] = state.holders;
   return holder !== undefined && (isWrite || holder.isWrite);
 }

@@ -76,7 +76,11 @@ export async function advanceSnapshot(
   const ts = hasOtherKeys ? await data.txn.session.oracle.timestamp(operation) : 0n;
   data.assertActive("lock keys");
   const { forUpdateTs } = data.locks;
-  data.reads.setTs((ts > forUpdateTs ? ts : forUpdateTs) as Timestamp, locked, new KeySet(prediction.pointReads));
+  data.reads.setTs(
+    (ts > forUpdateTs ? ts : forUpdateTs) as Timestamp,
+    locked,
+    new KeySet(prediction.pointReads),
+  );
   if (data.settings.isPessimistic) data.locks.doneFair();
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { KeySet } from "../../bytes/key_map.ts";
+import { WriteConflictError } from "../../errors.ts";
 import { conflictKeysOf, retryReasonOf } from "../retry.ts";
 import type { ClientContention } from "./client_contention.ts";
 import { isMarked } from "./decisions.ts";
@@ -18,28 +19,27 @@ export interface Prediction extends ReadWriteSet {
 
 export interface FailedAttempt {
   readonly error: unknown;
+  readonly previous: Prediction | undefined;
   readonly accessed: () => ReadWriteSet;
   /** Whether a permit excluded this client's other calls. */
   readonly wasAlone: boolean;
-  readonly isRequeued: boolean;
   readonly durationMs: number;
 }
 
+/** Thrown instead of sending a commit. */
+export class QueuedConflictError extends WriteConflictError {}
+
 /** Returns the prediction for a retry, and marks the keys that other clients contend for. */
-export function predict(
-  { previous, contention }: {
-    readonly previous: Prediction | undefined;
-    readonly contention: ClientContention;
-  },
-  { error, accessed, wasAlone, isRequeued, durationMs }: FailedAttempt,
-): Prediction | undefined {
+export function predict(contention: ClientContention, attempt: FailedAttempt): Prediction | undefined {
+  const { error, previous, wasAlone, durationMs } = attempt;
   const reason = retryReasonOf(error);
   const conflictKeys = new KeySet(reason && conflictKeysOf(reason));
   if (conflictKeys.size === 0) return previous;
-  const { keys, sentinelKey, ...rest } = accessed();
+  const { keys, sentinelKey, ...rest } = attempt.accessed();
   for (const key of conflictKeys) keys.add(key, "update");
   const stableKeys = previous && new KeySet([...keys.keys()].filter((key) => previous.keys.has(key)));
   if (sentinelKey !== undefined) stableKeys?.add(sentinelKey);
+  const isRequeued = error instanceof QueuedConflictError;
   const isRemote = reason?.kind !== "write-conflict" ||
     (reason.conflictTs === 0n ? wasAlone && !isRequeued : !contention.isLocalTxn(reason.conflictTs));
   const marked = [...isRemote ? keys : []]

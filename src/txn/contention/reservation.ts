@@ -27,7 +27,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { redactKey } from "../../bytes/redact.ts";
-import { DeadlockError, LockWaitTimeoutError, TimeoutError, WriteConflictError } from "../../errors.ts";
+import { DeadlockError, LockWaitTimeoutError, TimeoutError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BackgroundTask } from "../context.ts";
 import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
@@ -37,7 +37,7 @@ import type { ClientContention } from "./client_contention.ts";
 import { chooseLocks, commitActionOf, type ReservationState } from "./decisions.ts";
 import { type KeyClaim, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
 import { advanceSnapshot, canServeReads, MAX_BATCH_MS, preLock } from "./pre_locks.ts";
-import { predict, type Prediction } from "./prediction.ts";
+import { predict, type Prediction, QueuedConflictError } from "./prediction.ts";
 import { type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
 
 export interface ReservationOptions {
@@ -61,7 +61,7 @@ export class Reservation implements AttemptHooks {
   #enclosing = RUNNING?.getStore();
   /** Background commits and rollbacks that still hold locks on the keys. */
   readonly #tasks: Promise<void>[] = [];
-  #state: State = UNRESERVED;
+  #state: State = { name: "unreserved" };
   /** The transaction of a retry that has not ended. */
   #core: TransactionCore | undefined;
   /** The keys to pre-lock, in key order. */
@@ -95,9 +95,8 @@ export class Reservation implements AttemptHooks {
     const facts = Array.from(prediction.keys, ([key, access]) => (
       { key, access, isStable: prediction.stableKeys?.has(key), isRemote: remoteKeys.has(key) }
     ));
-    const chosen = canLock
-      ? chooseLocks(facts, { isForced: forcedKeys.length > 0 || !canRetry, maxKeys })
-      : [];
+    const isForced = forcedKeys.length > 0 || !canRetry;
+    const chosen = canLock ? chooseLocks(facts, { isForced, maxKeys }) : [];
     const stalledKey = this.#state.name === "permitted" && this.#state.stalledKey || [];
     const keys = new KeySet([...forcedKeys, ...chosen.map(({ key }) => key)].concat(stalledKey));
     this.#lockKeys = [...keys].sort(compareBytes);
@@ -140,13 +139,13 @@ export class Reservation implements AttemptHooks {
     if (outer !== undefined) outer.#calledAt += this.#options.contention.clock.now() - this.#createdAt;
     // A timer that the callback has started can retain this object.
     this.#core = this.#enclosing = undefined;
-    this.#state = ENDED;
-    if (permit === undefined) return;
+    this.#state = { name: "ended" };
     // Without pre-locks, the next waiter starts at the commit point. With them, it would block on the locks.
-    if (core?.state.name === "committed" && this.#tasks.length > 0 && !this.hasPreLocks) {
-      if (core.state.commitTs !== undefined) permit.handOver(core.txn.startTs, core.state.commitTs);
-    }
-    void Promise.all(this.#tasks).then(permit.release);
+    const handsOver = core?.state.name === "committed" && this.#tasks.length > 0 && !this.hasPreLocks;
+    const commit = handsOver && core.state.commitTs
+      ? { startTs: core.txn.startTs, commitTs: core.state.commitTs }
+      : undefined;
+    permit?.end(Promise.all(this.#tasks), commit);
   }
 
   onBackground({ done }: BackgroundTask): void {
@@ -185,11 +184,11 @@ export class Reservation implements AttemptHooks {
 
   onRollback(data: TransactionData, error: unknown): void {
     const { contention, prediction: previous } = this.#options;
-    this.next = predict({ previous, contention }, {
+    this.next = predict(contention, {
       error,
+      previous,
       accessed: () => this.#accessed ?? this.#readWriteSetOf(data),
       wasAlone: this.#permit?.isHot === true,
-      isRequeued: error instanceof QueuedConflictError,
       durationMs: Math.max(0, contention.clock.now() - this.#calledAt),
     });
   }
@@ -203,18 +202,17 @@ export class Reservation implements AttemptHooks {
     const neededKeys = [...claims.flatMap(({ key, isWrite }) => isWrite ? key : []), ...this.#lockKeys];
     const findStalled = (): Uint8Array | undefined =>
       neededKeys.find((key) => canLock && stalledKeys.has(key));
-    const isActive = (): boolean => this.#state.name !== "ended";
     // A call waits for the whole queue only once.
     const isInner = this.#enclosing !== undefined && this.#enclosing.#permit !== undefined;
     const hasPriority = stableKeys !== undefined || isInner;
     for (;;) {
       const stalledKey = findStalled();
       const permit = stalledKey === undefined
-        ? await queue.acquire(claims.slice(0, MAX_CLAIMS), { deadline, isActive, leaseMs, hasPriority })
-        : await stallQueue.acquire([{ key: stalledKey, isWrite: true }], { deadline, isActive, leaseMs });
+        ? await queue.acquire(claims.slice(0, MAX_CLAIMS), deadline, hasPriority)
+        : await stallQueue.acquire([{ key: stalledKey, isWrite: true }], deadline);
       if (stalledKey === undefined ? findStalled() === undefined : stalledKeys.has(stalledKey)) {
         this.#state = { name: "permitted", permit, stalledKey };
-        return;
+        return permit.renew(leaseMs);
       }
       permit.release();
     }
@@ -234,10 +232,9 @@ export class Reservation implements AttemptHooks {
       permit.renew(MAX_BATCH_MS);
       core.locks.startFair();
       try {
-        const first = stalledKey === undefined
-          ? []
-          : await preLock(core, { keys: [stalledKey], waitMs: Infinity, returnsValues }, operation);
+        let first: LockedKey[] = [];
         if (stalledKey !== undefined) {
+          first = await preLock(core, { keys: [stalledKey], waitMs: Infinity, returnsValues }, operation);
           stalledKeys.delete(stalledKey);
           permit.release();
         }
@@ -250,7 +247,7 @@ export class Reservation implements AttemptHooks {
         if (isStalled) stalledKeys.add(error.key);
         core.locks.cancelFair();
         permit.release();
-        this.#state = isStalled ? UNRESERVED : RELEASED;
+        this.#state = { name: isStalled ? "unreserved" : "released" };
         if (!isStalled) return undefined;
         await this.#acquire(prediction, operation.deadline.withSignal(core.txn.session.closing));
       }
@@ -262,7 +259,7 @@ export class Reservation implements AttemptHooks {
     if (this.#permit === undefined || this.#core?.state.name !== "active") return;
     if (!this.#core.settings.isPessimistic) this.#core.locks.cancelFair();
     this.#permit.release();
-    this.#state = RELEASED;
+    this.#state = { name: "released" };
   }
 
   #releaseEnclosing(keys: ReadWriteSet["keys"]): void {
@@ -304,9 +301,7 @@ export class Reservation implements AttemptHooks {
 
   /** Waits until the previous permit holders have no locks, which would be mistaken for another client's. */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
-    const predecessors = this.#permit?.predecessors ?? [];
-    if (predecessors.length === 0) return;
-    await deadline.race(Promise.all(predecessors.map(({ done }) => done)), QUEUE_WAIT_ACTION);
+    for (const { done } of this.#permit?.predecessors ?? []) await deadline.race(done, QUEUE_WAIT_ACTION);
   }
 }
 
@@ -317,15 +312,8 @@ function claimsOf(keys: ReadWriteSet["keys"], isExclusive?: (key: Uint8Array) =>
   );
 }
 
-/** Thrown instead of sending a commit. */
-class QueuedConflictError extends WriteConflictError {}
-
 /** The reservation whose callback is running in the current async context. */
 const RUNNING = contextVariable<Reservation>();
-
-const UNRESERVED: State = { name: "unreserved" };
-const RELEASED: State = { name: "released" };
-const ENDED: State = { name: "ended" };
 
 /** The longest wait for one pre-lock. It doubles after each stall, so that slow holders cannot starve a call. */
 const LOCK_WAIT_MS = 300;

@@ -22,7 +22,8 @@ function setUp(): {
   const acquire = (letters: string, timeoutMs = Infinity, hasPriority = false) =>
     queue.acquire(
       Array.from(letters, (letter) => ({ key: utf8Encode(letter.toLowerCase()), isWrite: letter < "a" })),
-      { deadline: Deadline.after(clock, timeoutMs), isActive: () => true, hasPriority },
+      Deadline.after(clock, timeoutMs),
+      hasPriority,
     );
   const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
   return { clock, queue, remoteKeys, acquire, sleep };
