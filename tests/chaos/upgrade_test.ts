@@ -87,7 +87,8 @@ async function drill(cluster: LocalCluster, to: Binaries): Promise<void> {
   await poll("the new PD blocks GC at the barrier", async () => {
     const { safePoint, blocker } = await client.gc({ keepMs: gcSchedule.keepMs }, { waitMs: 0 });
     assert.ok(safePoint <= barrier.ts, `GC passed the barrier: ${blocker}`);
-    return blocker !== undefined;
+    // Until they advance, the older barriers of the feed and the backup block it first.
+    return safePoint === barrier.ts && blocker?.includes(barrier.name) === true;
   });
   assert.deepEqual(await stateOf(client, PREFIX, barrier.ts), protectedState);
   await barrier.release();
