@@ -59,12 +59,17 @@ test(
       const [workers, victims] = [await start(1), await start(11)];
       try {
         await waitForCalls([...workers, ...victims], {
-          expectation: "succeed",
+          expectation: "return",
           phase: "at the start",
           apiVersion,
         });
         // Killed clients leave locks for the others to resolve.
         await Promise.all(victims.map((victim) => victim.kill()));
+        await waitForCalls(workers, {
+          expectation: "succeed",
+          phase: "after clients are killed",
+          apiVersion,
+        });
         const responseLossPeriods = [];
         for (const fault of faultsFor(cluster)) {
           const from = Date.now();

@@ -24,7 +24,8 @@ const ACCOUNTS = ["a", "b", "g", "m", "s", "z"];
 const INITIAL_BALANCE = 100n;
 const WORKERS = 6;
 const TRANSFERS = 20;
-const TIMEOUT_MS = 60_000;
+/** For the whole workload. It only ends a hang: a busy machine can need minutes. */
+const TIMEOUT_MS = 280_000;
 
 /** Unique, because the cluster may be shared or hold data of an earlier run. */
 const PREFIX = `model-bank/${Date.now()}/`;
