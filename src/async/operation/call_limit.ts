@@ -7,7 +7,7 @@
 //   calls fail for lack of time and the event loop is saturated, only a few more start than succeed.
 
 import { type ErrorKind, TikvError } from "../../errors.ts";
-import { type Clock, microtask } from "../time/clock.ts";
+import type { Clock } from "../time/clock.ts";
 import type { LagMeter } from "../time/lag_meter.ts";
 
 export interface CallLimitOptions {
@@ -21,9 +21,11 @@ export interface CallLimitOptions {
 /** Counts the pending calls, without those inside a transaction. */
 export class CallLimit {
   readonly #options: CallLimitOptions;
+  /** The weight and the number of the pending calls. */
   #pending = 0;
+  #pendingCount = 0;
   #calls = 0;
-  /** Calls since the last microtask checkpoint, counted only while many are pending. */
+  /** Calls in this event loop turn, counted only while many are pending. */
   #burstSize = 0;
   /** The size of the largest such burst, or fewer once its calls have finished. */
   #allowance = 0;
@@ -42,7 +44,12 @@ export class CallLimit {
 
   /** Whether the client is near `maxPendingCalls`. */
   get isCrowded(): boolean {
-    return this.#pending - this.#allowance > this.#options.maxPendingCalls * CROWDED_RATIO;
+    return this.#charged > this.#options.maxPendingCalls * CROWDED_RATIO;
+  }
+
+  /** The weight without the largest burst, each of whose calls may continue with a transaction. */
+  get #charged(): number {
+    return this.#pending - this.#allowance * TRANSACTION_WEIGHT;
   }
 
   /** The retry budget: throws if a failed call would be pending this long while others need its place. */
@@ -59,19 +66,24 @@ export class CallLimit {
     const max = this.#options.maxPendingCalls;
     // The largest burst does not count, so that one `Promise.all()` of any size is not rejected.
     const isCounted = this.#pending >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
-    if (isCounted) this.#allowance = Math.max(this.#allowance, this.#burstSize + weight);
-    if (this.#pending - this.#allowance >= max) {
+    if (isCounted) this.#allowance = Math.max(this.#allowance, this.#burstSize + 1);
+    if (this.#charged >= max) {
       this.#expired++;
       this.#reject(`Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`);
     }
-    if (isCounted && this.#burstSize === 0) microtask(() => this.#burstSize = 0);
-    if (isCounted) this.#burstSize += weight;
+    if (isCounted && this.#burstSize++ === 0) {
+      const { clock } = this.#options;
+      const endBurst = (): void => void (this.#burstSize = 0);
+      if (clock.turn === undefined) clock.timer(0, endBurst, { background: true });
+      else clock.turn(endBurst);
+    }
     this.#pending += weight;
+    this.#pendingCount++;
   }
 
   leave(name: string, error: ErrorKind | "other" | undefined): void {
     this.#pending -= weightOf(name);
-    if (this.#pending < this.#allowance) this.#allowance = this.#pending;
+    if (--this.#pendingCount < this.#allowance) this.#allowance = this.#pendingCount;
     if (error === "overloaded" || error === "timeout") this.#expired++;
     else {
       this.#finished++;
@@ -112,11 +124,12 @@ export class CallLimit {
   }
 }
 
-/** A transaction that waits for a store holds about 25 kB, and another call at most 6 kB. */
 function weightOf(name: string): number {
-  return name === "transaction" ? 5 : 1;
+  return name === "transaction" ? TRANSACTION_WEIGHT : 1;
 }
 
+/** A transaction that waits for a store holds about 25 kB, and another call at most 6 kB. */
+const TRANSACTION_WEIGHT = 5;
 const CROWDED_RATIO = 0.8;
 /** Retries that follow a split or a leader transfer are over by then. */
 const FREE_RETRY_MS = 1_000;
