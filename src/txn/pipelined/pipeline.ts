@@ -224,7 +224,9 @@ export class Pipeline {
     try {
       const deadline = Deadline.never(clock).withSignal(this.#abortController.signal);
       const budgetMs = BACKOFF_BUDGET_MS;
-      const operation = new Operation("txn.flush", { deadline, environment, observer, budgetMs });
+      // As new work, a flush would wait for as long as the store is overloaded.
+      const { work } = txn.session;
+      const operation = new Operation("txn.flush", { deadline, environment, observer, budgetMs, work });
       const pendingCheck = this.#deps.beforeFlush?.(writes, operation);
       if (pendingCheck !== undefined) await pendingCheck;
       const throttleStartedAt = clock.now();

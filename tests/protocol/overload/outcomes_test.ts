@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Client } from "../../../mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
+import { offerLoad } from "../../helpers/offered_load.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -43,3 +44,51 @@ for (const method of ["RawBatchPut", "RawBatchDelete"] as const) {
     }, { storeCapacity: CAPACITY });
   });
 }
+
+test(
+  "transactions that an asynchronous loop starts in one event loop turn are not rejected",
+  SLOW,
+  async () => {
+    await withVirtualCluster(async ({ open }) => {
+      const client = await open({ timeoutMs: 20_000, maxPendingCalls: 2_000 });
+      const calls: Promise<unknown>[] = [];
+      for (let index = 0; index < 600; index++) {
+        const call = client.transaction((txn) => txn.put(`${index}`, "value")).catch((error) => error.kind);
+        calls.push(call);
+        await Promise.resolve();
+      }
+      assert.deepEqual(new Set(await Promise.all(calls)), new Set([undefined]));
+    }, { stores: 1, storeCapacity: { serviceMs: 20, concurrency: 64 } });
+  },
+);
+
+test("Promise.all() over calls that continue with a transaction is not rejected", SLOW, async () => {
+  await withVirtualCluster(async ({ open }) => {
+    const client = await open({ timeoutMs: 20_000, maxPendingCalls: 7_000, dataMode: "mixed" });
+    await times(2_400, async (index) => {
+      await client.raw.get(`${index}`);
+      await client.transaction((txn) => txn.put(`${index}`, "value"));
+    });
+  }, { stores: 1, storeCapacity: { serviceMs: 20, concurrency: 64 } });
+});
+
+test("a pipelined transaction's flushes go before new calls during an overload", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const flushesMs: number[] = [];
+    const client = await fixture.open({
+      timeoutMs: 2_000,
+      dataMode: "mixed",
+      observe: (event) => void (event.type === "flush" && flushesMs.push(event.durationMs)),
+    });
+    const txn = await client.begin({ pipelined: { flushBytes: 1 } });
+    await txn.put("first", "value");
+    const load = offerLoad(fixture, [[1_000, 7]], (index) => client.raw.put(`${index}`, "value"));
+    await fixture.sleep(3_000);
+    for (let index = 0; index < 6; index++) {
+      await fixture.sleep(507);
+      await txn.put(`key/${index}`, "value");
+    }
+    await txn.commit().finally(() => load);
+    assert.ok(Math.max(...flushesMs) < 500, `${flushesMs}`);
+  }, { stores: 1, storeCapacity: CAPACITY });
+});
