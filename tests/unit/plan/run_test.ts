@@ -127,3 +127,19 @@ test("[BO-006] runShards() backs off per shard and adds the longest total backof
   assert.equal(operation.backoffs.totalWaitMs, 2 + 4 + 8);
   assert.deepEqual(operation.backoffs.waits(), [{ reason: "regionMiss", count: 6, waitedMs: 2 + 6 + 14 }]);
 });
+
+test("runShards() remembers the lost write of an independent shard that was split", async () => {
+  for (const [isIndependent, kind] of [[true, "undetermined"], [false, "overloaded"]] as const) {
+    const operation = operationOn();
+    const work = (shard: string, child: Operation): Promise<string[] | undefined> => {
+      if (shard === "left") return Promise.reject(new TikvError("overloaded", "not sent"));
+      if (shard !== "lost") return Promise.resolve(undefined);
+      child.markUndetermined("in-flight");
+      return Promise.resolve(["left", "right"]);
+    };
+    const error = await runShards(["lost", "other"], work, { operation, concurrency: 2, isIndependent })
+      .catch((e) => operation.fail(e));
+    assert.ok(TikvError.is(error));
+    assert.equal(error.kind, kind);
+  }
+});
