@@ -74,15 +74,15 @@ await clock.run((async () => {
   await processBatch(client, "count", readOrder);
   assert.deepEqual(seen, [true]);
 
-  // The log is trimmed past a consumer, and ends with a malformed entry.
+  // The log is trimmed past a consumer, and ends with an empty entry.
   const [last] = await orders.read(client, { reverse: true, limit: 1 });
   await orders.trim(client, { through: last.position });
-  await client.transaction((txn) => malformed.in(txn).append("{"));
+  await client.transaction((txn) => malformed.in(txn).append(""));
   await sleep(1_100);
   while (await processBatch(client, "slow", () => assert.fail()));
   assert.equal(await lagMs(client, "slow"), 0);
   const gaps = await (await client.snapshot()).sub("dead/slow/", { value: codec.utf8 }).scan({}).toArray();
-  assert.deepEqual(gaps.map(({ value }) => value), ["trimmed", "{"]);
+  assert.deepEqual(gaps.map(({ value }) => value), ["trimmed", "empty"]);
   await Promise.all(clients.map((client) => client.close()));
   await cluster.close();
 })(), 600_000);
