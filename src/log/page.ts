@@ -38,17 +38,25 @@ export interface PageRequest {
   readonly through?: string | undefined;
   readonly limit: number;
   readonly reverse?: boolean | undefined;
+  /** Whether `after` was recently the end of the log, so that the scan need not wait for the trim marker. */
+  readonly isAtEnd?: boolean | undefined;
 }
 
 export async function readPage(
   snapshot: Snapshot,
-  { prefix, after, through = lastPositionAt(snapshot.ts), limit, reverse }: PageRequest,
+  { prefix, after, through = lastPositionAt(snapshot.ts), limit, reverse, isAtEnd }: PageRequest,
 ): Promise<LogPage> {
   const view = snapshot.sub(prefix);
-  const trimPosition = await readTrimMarker(view);
+  const marker = readTrimMarker(view);
+  const scan = (from: string): Promise<Entry[]> =>
+    view.scan(positionRange(from, through), { limit, reverse }).toArray();
   // Start at the trim marker, to skip the MVCC tombstones of trimmed entries.
-  const range = positionRange(after !== undefined && after > trimPosition ? after : trimPosition, through);
-  const rows = await view.scan(range, { limit, reverse }).toArray();
+  const [trimPosition, rows] = await Promise.all([
+    marker,
+    isAtEnd === true && after !== undefined
+      ? scan(after)
+      : marker.then((trimmed) => scan(after !== undefined && after > trimmed ? after : trimmed)),
+  ]);
   const last = rows.at(-1);
   const lastPosition = last === undefined ? trimPosition : positionOf(last.key);
   return { rows, trimPosition, lastPosition, isFull: rows.length === limit };

@@ -114,7 +114,7 @@ export class LogTail {
   /** Reads pages until each of the waiters has one, or is at the end of the log. */
   async #deliver(snapshot: Snapshot, waiters: readonly Waiter[]): Promise<void> {
     while (waiters.length > 0) {
-      const request = { after: earliestPosition(waiters), limit: PAGE_ENTRIES };
+      const request = { after: earliestPosition(waiters), limit: PAGE_ENTRIES, isAtEnd: true };
       const page = await readPage(snapshot, { ...request, prefix: this.#log.prefix });
       for (const waiter of waiters) {
         if (waiter.after < page.lastPosition && this.#waiters.has(waiter)) waiter.resolve(page);

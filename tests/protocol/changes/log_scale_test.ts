@@ -84,11 +84,11 @@ test("log: an entry that commits at the end of its window is delivered within po
     await follower.return?.();
   }));
 
-test("log: on a slow store, an entry that a poll has found is delivered one scan after its deadline", () =>
+test("log: on a slow store, an entry that a poll has found is delivered one round trip after its deadline", () =>
   inVirtualTime({ stores: 1 }, async ({ client, clock, cluster }) => {
     const slow = defineLog({ prefix: "log/", value: codec.utf8, windowMs: 3_000 });
     await client.transaction((txn) => slow.in(txn).append("x"));
-    cluster.faults.add({ method: "KvScan" }, fault.delay(300));
+    for (const method of ["KvScan", "KvGet"] as const) cluster.faults.add({ method }, fault.delay(300));
     const follower = slow.follow(client, { pollMs: 1_500 })[Symbol.asyncIterator]();
     const delayMs = -physicalMsOf((await follower.next()).value.ts) + clock.wallNow();
     assert.ok(delayMs <= 300 + 110, `${delayMs} ms`);
