@@ -27,7 +27,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { redactKey } from "../../bytes/redact.ts";
-import { DeadlockError, LockWaitTimeoutError, TimeoutError } from "../../errors.ts";
+import { DeadlockError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BackgroundTask } from "../context.ts";
 import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
@@ -243,7 +243,9 @@ export class Reservation implements AttemptHooks {
         // Renew the mark, so that the next waiter takes over without reserving its other keys.
         if (stalledKey !== undefined && core.locks.size === 0) stalledKeys.add(stalledKey);
         const isStalled = error instanceof LockWaitTimeoutError || error instanceof DeadlockError;
-        if (!isStalled && (!(error instanceof TimeoutError) || operation.deadline.isExpired())) throw error;
+        // The batch's timeout has the kind of its longest backoff, such as `region-unavailable` in a failover.
+        const isSlow = TikvError.is(error) && error.retry === "call" && !operation.deadline.isExpired();
+        if (!isStalled && !isSlow) throw error;
         if (isStalled) stalledKeys.add(error.key);
         core.locks.cancelFair();
         permit.release();

@@ -196,6 +196,24 @@ test("a silent store does not block the pre-locked keys of another store until t
   assert.ok(slowestMs < 6_000, `${slowestMs} ms`);
 });
 
+for (
+  const [name, effect] of [["has no leader", fault.notLeader()], ["is busy", fault.serverIsBusy()]] as const
+) {
+  test(`a retry does not fail before its timeout if the region of its pre-locks ${name}`, async () => {
+    await using fixture = await start();
+    const clientOf = await openClients(fixture, 2);
+    let rule: { readonly hits: number } | undefined;
+    await fixture.run(run(fixture.client, async (txn) => {
+      await txn.increment("count");
+      if (rule !== undefined) return;
+      await run(clientOf(1), (other) => other.increment("count"));
+      rule = fixture.cluster.faults.add({ method: "KvPessimisticLock" }, effect);
+    }));
+    assert.ok(rule !== undefined && rule.hits > 0);
+    assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("count"))), 2n);
+  });
+}
+
 for (const clients of [1, 2]) {
   test(`a transaction inside a callback does not deadlock with a call that needs both keys (${clients} clients)`, async () => {
     await using fixture = await start();
