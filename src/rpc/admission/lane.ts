@@ -63,6 +63,7 @@ export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, W
   isInChannel = false;
   sentAt = 0;
   lagAtSendMs = 0;
+  completedAtSend = 0;
   inFlight = 0;
   latencyMs = 0;
   outcome: Sample["outcome"] = "served";
@@ -163,6 +164,8 @@ export class Lane {
   #writesInFlight = 0;
   /** Requests allowed in flight beyond the `UNPROVEN_` limits, earned by responses. */
   #proven = 0;
+  #isKeepingUp = false;
+  #completed = 0;
   /** The moving average and mean deviation of the time until a response is processed, as in TCP (RFC 6298). */
   #latencyMs = 0;
   #deviationMs = 0;
@@ -257,6 +260,7 @@ export class Lane {
     const mayGrow = this.#queue.length > 0 && (permit.isWrite || this.#writesInFlight * 4 < this.#inFlight);
     if (permit.state === "sent") this.#vacate(permit);
     permit.state = "done";
+    this.#completed++;
     this.#queue.recordCompletion();
     const elapsedMs = now - permit.sentAt;
     const { hasWaitedForLock } = permit.command.quirks;
@@ -275,7 +279,12 @@ export class Lane {
       if (this.#window.size < size) {
         this.#proven = 0;
         this.#needsReport = true;
-      } else if (mayGrow && !isError) this.#proven += PROVEN_PER_RESPONSE;
+      } else if (!isError) {
+        // The window cannot judge the first responses, which define the base latency. The rate of responses can.
+        const drainMs = elapsedMs * this.#inFlight / (this.#completed - permit.completedAtSend);
+        this.#isKeepingUp = drainMs < permit.timeoutMs * MAX_DRAIN_RATIO;
+        if (mayGrow && this.#isKeepingUp) this.#proven += PROVEN_PER_RESPONSE;
+      }
       if (permit.outcome === "served") {
         this.#deviationMs += (Math.abs(elapsedMs - this.#latencyMs) - this.#deviationMs) / 4;
         this.#peakMs = Math.max(elapsedMs, this.#peakMs * PEAK_DECAY);
@@ -306,9 +315,10 @@ export class Lane {
     };
     const settle = (isError: boolean): void => {
       count(-1);
+      this.#completed++;
       this.#queue.recordCompletion();
       if (this.#queue.length === 0) return;
-      if (!isError && this.#window.size === Infinity) this.#proven += PROVEN_PER_RESPONSE;
+      if (!isError && this.#isKeepingUp) this.#proven += PROVEN_PER_RESPONSE;
       this.#dispatch(this.#deps.clock.now());
     };
     return { isWrite, work: undefined, enterChannel: () => count(1), settle };
@@ -351,6 +361,7 @@ export class Lane {
     permit.state = "sent";
     permit.sentAt = this.#sentAt = now;
     this.#sent.push(permit);
+    permit.completedAtSend = this.#completed;
     permit.inFlight = ++this.#inFlight;
     if (permit.isWrite) this.#writesInFlight++;
     if (this.#inFlight > 1) lag.watch(now);
@@ -474,6 +485,8 @@ const MIN_UNPROVEN_WRITES = 128;
 /** How many requests may wait for a store that is not overloaded, when the client is near `maxPendingCalls`. */
 const MAX_CROWDED_LENGTH = 4_096;
 const PROVEN_PER_RESPONSE = 3;
+/** The limits rise only while the requests in flight would finish within this fraction of the timeout. */
+const MAX_DRAIN_RATIO = 1 / 5;
 const MIN_SAMPLED_REQUESTS = 16;
 const MAX_SAMPLED_LATENCY_MS = 75;
 const SAMPLING_INTERVAL = 16;

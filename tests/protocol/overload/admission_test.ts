@@ -156,6 +156,23 @@ test("a burst of transactions is not sent faster than the store commits", SLOW, 
   }, SMALL_STORE);
 });
 
+test("slow first responses do not open the window for the rest of a burst", SLOW, async () => {
+  await withVirtualCluster(async ({ open, cluster, sleep }) => {
+    const client = await open({ timeoutMs: 20_000 });
+    await client.raw.get("key");
+    cluster.faults.add({ method: "RawPut" }, { type: "delay", ms: 2_000 });
+    let finished = 0;
+    const calls = times(
+      3_000,
+      (index) => client.raw.put(`${index}`, "").catch(() => {}).finally(() => finished++),
+    );
+    await sleep(2_500);
+    const inFlight = cluster.calls.get("RawPut") - finished;
+    assert.ok(finished > 0 && inFlight <= 1_020, `${inFlight} in flight, ${finished} finished`);
+    await calls;
+  }, SMALL_STORE);
+});
+
 test("a fixed number of callers is served in order, however long the queue", SLOW, async () => {
   await withVirtualCluster(async ({ open, clock }) => {
     const client = await open({ timeoutMs: 20_000 });
