@@ -379,21 +379,24 @@ export class TransactionCore implements TransactionData {
   #resolveUndetermined(primary: Uint8Array, deadline: Deadline | undefined): void {
     const { settings: { environment: { clock } }, closing, work } = this.txn.session;
     if (closing.aborted) return;
-    const removeCloseListener = onAborted(closing, () => timer.cancel());
-    const resolve = (): void => {
-      if (work !== undefined) work.onWritesReturned = undefined;
-      timer.cancel();
-      removeCloseListener();
-      const task = { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS } as const;
+    const task = { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS } as const;
+    const resolve = (returned?: Promise<void>): void =>
       void startInBackground(this.txn, task, async (operation) => {
+        // The wait is part of the task, so that `close()` lets it finish.
+        const responseDeadline = operation.deadline.within(MAX_RESOLVE_DELAY_MS);
+        if (returned !== undefined) await responseDeadline.race(returned, "await responses").catch(() => {});
         await this.txn.forceOutcome(primary, operation);
       });
-    };
-    const timer = clock.timer(MAX_RESOLVE_DELAY_MS, resolve, { background: true });
-    // Unless the caller has left, a store reported that it may still apply the write, so wait for the timer.
-    if (work === undefined || deadline?.isExpired() !== true) return;
-    if (work.abandonedWrites === 0) resolve();
-    else work.onWritesReturned = resolve;
+    if (work !== undefined && deadline?.isExpired() === true) {
+      return resolve(
+        work.abandonedWrites === 0 ? undefined : new Promise((done) => work.onWritesReturned = done),
+      );
+    }
+    // The caller has not left, so a store reported that it may still apply the write.
+    const timer = clock.timer(MAX_RESOLVE_DELAY_MS, () => (removeCloseListener(), resolve()), {
+      background: true,
+    });
+    const removeCloseListener = onAborted(closing, () => timer.cancel());
   }
 
   async #runRollback(

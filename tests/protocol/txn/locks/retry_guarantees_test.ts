@@ -337,6 +337,23 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
   });
 }
 
+test("close() right after an abort during async commit frees the keys", async () => {
+  await using fixture = await start();
+  const controller = new AbortController();
+  const client = await fixture.open({
+    interceptors: [(call, next) => {
+      if (call.method === "KvPrewrite") void fixture.sleep(1).then(() => controller.abort());
+      return next(call);
+    }],
+  });
+  const call = run(client, (txn) => ["a", "z"].forEach((key) => txn.put(key, 1n)), {
+    signal: controller.signal,
+  });
+  await assert.rejects(fixture.run(call), { kind: "undetermined" });
+  await fixture.run(client.close().then(() => fixture.sleep(10)));
+  assert.deepEqual(await fixture.lockedKeys(), []);
+});
+
 for (const name of ["counter", "transfer", "zipfian"] as const) {
   for (const [clients, callers] of [[8, 64], [32, 32]] as const) {
     test(`${name}: ${clients} clients with ${callers} callers reach 90% of hand-ordered locking`, async () => {
