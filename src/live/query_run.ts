@@ -143,13 +143,15 @@ class GuardedSource implements ByteSource {
   }
 
   async *#trackPages(pages: ReturnType<PageOpener>): ReturnType<PageOpener> {
-    this.pendingReads++;
     try {
-      yield* pages;
-    } catch (error) {
-      this.#fail(error);
+      for (;;) {
+        // Only the wait for a page is a read: the callback may wait for something else between two rows.
+        const { done, value } = await this.#track(pages.next());
+        if (done) return;
+        yield value;
+      }
     } finally {
-      this.pendingReads--;
+      await this.#track(pages.return());
     }
   }
 
