@@ -113,6 +113,27 @@ export class ChangeBuffer {
     return undefined;
   }
 
+  /** Keeps only the oldest ready items, up to `keptBytes` and none on disk. Nothing may be added afterwards. */
+  truncate(keptBytes: number): void {
+    this.#pending.dropAfter(0n);
+    const spilledIndex = this.#ready.findIndex(({ isSpilled }) => isSpilled);
+    const keptBatches = spilledIndex < 0 ? Infinity : spilledIndex;
+    while (this.#readyBytes > keptBytes || this.#ready.length > keptBatches) {
+      const batch = this.#ready.at(-1) as ResolvedBatch;
+      // The batch no longer reaches its resolved timestamp.
+      batch.isAnnounced = false;
+      const isDropped = this.#ready.length > keptBatches;
+      let count = 0;
+      for (const txn of batch.txns) {
+        if (!isDropped && this.#readyBytes <= keptBytes) break;
+        this.#release(txn);
+        count++;
+      }
+      batch.txns.splice(0, count);
+      if (batch.txns.length === 0) this.#ready.pop();
+    }
+  }
+
   close(): void {
     for (const { txns } of this.#ready.splice(0)) for (const txn of txns) this.#release(txn);
     this.#pending.dropAfter(0n);

@@ -80,6 +80,7 @@ export class ChangeFeed {
   /** `paused` lasts until the reader drains the buffer. `abandoned` is permanent, and the reader polls. */
   #state: "running" | "paused" | "abandoned" = "running";
   #needsPoll = false;
+  #isTruncated = false;
   /** Set while the buffer is full: changes after this timestamp are dropped and refetched later. */
   #cutoffTs: bigint | undefined;
   /** Spans in a region lookup or an incremental scan. */
@@ -122,11 +123,16 @@ export class ChangeFeed {
     return this.#state === "abandoned";
   }
 
+  get isTruncated(): boolean {
+    return this.#isTruncated;
+  }
+
   /**
-   * Returns the next item, or undefined periodically while the feed is stalled. Rejects once the feed is
-   * closed. Calls must not overlap.
+   * Returns the next item, or undefined periodically while the feed is stalled, and at the end of a truncated
+   * feed. Rejects once the feed is closed. Calls must not overlap.
    */
   async next(): Promise<FeedItem | undefined> {
+    if (this.#isTruncated) return this.#buffer.poll();
     for (;;) {
       if (this.#failure !== undefined) throw this.#failure.error;
       const item = this.#buffer.poll();
@@ -148,16 +154,29 @@ export class ChangeFeed {
     }
   }
 
+  /** Frees memory for other feeds, by ending the feed after the older half of its buffer. Not during `next()`. */
+  truncate(): void {
+    if (this.#failure !== undefined && !this.#isTruncated) return;
+    this.#isTruncated = true;
+    this.#stop(undefined);
+    this.#buffer.truncate(this.#buffer.bytes / 2);
+  }
+
   /** Ends the feed and discards buffered changes; a pending `next()` rejects with `reason`. Idempotent. */
   close(reason: unknown): void {
-    if (this.#failure !== undefined) return;
-    this.#failure = { error: reason };
-    this.#abortController.abort(reason);
+    if (this.#failure !== undefined && !this.#isTruncated) return;
+    this.#isTruncated = false;
+    this.#stop(reason);
     this.#stopListening();
-    this.#progressTimer?.cancel();
-    for (const span of this.#frontier.all()) this.#unsubscribe(span);
     this.#buffer.close();
     this.#notify();
+  }
+
+  #stop(reason: unknown): void {
+    this.#failure = { error: reason };
+    this.#abortController.abort(reason);
+    this.#progressTimer?.cancel();
+    for (const span of this.#frontier.all()) this.#unsubscribe(span);
   }
 
   get #now(): number {

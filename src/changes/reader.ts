@@ -17,6 +17,7 @@ import { historyLostError, RAW_KEYS } from "./feed_error.ts";
 import { getOrCreateHub } from "./feed_hub.ts";
 import type { FeedDependencies } from "./feed_dependencies.ts";
 import type { ItemSource } from "./lazy_iterator.ts";
+import { ReadTurn } from "./read_turn.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpillFile } from "./spilled_changes.ts";
 import {
@@ -86,11 +87,14 @@ export interface FeedOpener {
     options: SubscribeOptions,
     startSignal: AbortSignal,
   ): Promise<Subscription>;
+  /** For a caller that reads its own snapshots, within the limits of watches and live queries. */
+  createReadTurn(): ReadTurn;
 }
 
 export function createFeedOpener(context: ChangesContext): FeedOpener {
   return {
     startReader: (ranges, options, startSignal) => startReader(context, { ranges, options, startSignal }),
+    createReadTurn: () => new ReadTurn(context.feed),
     subscribe: async (ranges, { listener, signal, pollsRawKeys }, startSignal) => {
       const { feed, defaults } = context;
       const isPolled = pollsRawKeys === true && hasRawKeys(feed, ranges);
@@ -183,8 +187,8 @@ async function startReader(
 export class ChangeReader implements ItemSource<ReaderEvent>, BufferOwner {
   readonly #feedOptions: Omit<FeedOptions, "startPosition">;
   readonly #historyTtlMs: number;
-  /** Undefined from `shed()` until the next read. */
-  #feed: ChangeFeed | undefined;
+  /** Replaced when the caller reaches the end of a truncated feed. */
+  #feed: ChangeFeed;
   /** Undefined once released. */
   #gcBarrier: FeedBarrier | undefined;
   /** Whether the barrier was released because the caller stopped reading, and is not being acquired again. */
@@ -245,18 +249,23 @@ export class ChangeReader implements ItemSource<ReaderEvent>, BufferOwner {
   }
 
   get bufferedBytes(): number {
-    return this.#feed?.bufferedBytes ?? 0;
+    return this.#feed.bufferedBytes;
   }
 
-  /** If the caller is busy or stuck, drops the whole buffer; its next read resubscribes from its position. */
+  /**
+   * Halves the buffer. If the caller is busy or stuck, nothing is fetched until it has read the older half, so that
+   * slow feeds do not evict each other at every event.
+   */
   shed(): void {
     const message = "The change feeds of this client exceed their total buffer limit: " +
       "the largest backlogs are dropped and fetched again";
     getOrCreateHub(this.#context.feed).warn(message, message);
+    const { createSpillFile, splitsTransactions } = this.#feedOptions;
+    const keptBytes = this.bufferedBytes / 2;
     // The position cannot express a partly delivered transaction.
-    if (this.#idleSince === undefined || this.#feedOptions.splitsTransactions) return this.#feed?.shrink();
-    this.#feed?.close(undefined);
-    this.#feed = undefined;
+    const canTruncate = this.#idleSince !== undefined && !splitsTransactions;
+    if (!canTruncate || createSpillFile !== undefined) this.#feed.shrink();
+    if (canTruncate && this.bufferedBytes > keptBytes) this.#feed.truncate();
   }
 
   async next(): Promise<ReaderEvent> {
@@ -296,12 +305,17 @@ export class ChangeReader implements ItemSource<ReaderEvent>, BufferOwner {
     // Requesting the next event acknowledges the previous one.
     this.#gcBarrier?.advance(checkpointOf(this.#position) as Timestamp);
     if (this.#needsBarrier && this.#position.startTs === MAX_TS) void this.#reacquireBarrier();
-    const feed = this.#feed ??= new ChangeFeed(this.#context.feed, {
-      ...this.#feedOptions,
-      startPosition: this.#position,
-    });
     for (;;) {
+      const feed = this.#feed;
       const item = await feed.next();
+      if (item === undefined && feed.isTruncated) {
+        feed.close(undefined);
+        this.#feed = new ChangeFeed(this.#context.feed, {
+          ...this.#feedOptions,
+          startPosition: this.#position,
+        });
+        continue;
+      }
       if (item === undefined) {
         if (feed.isAbandoned) this.#release();
         return undefined;
@@ -380,7 +394,7 @@ export class ChangeReader implements ItemSource<ReaderEvent>, BufferOwner {
 
   #fail(error: unknown): void {
     this.#failure ??= { error };
-    this.#feed?.close(error);
+    this.#feed.close(error);
     this.#idleTimer?.cancel();
     getOrCreateHub(this.#context.feed).bufferBudget.owners.delete(this);
   }

@@ -5,14 +5,13 @@
 // holds back its GC barrier. It only keeps the regions subscribed; their rows go to the client's `CommitIndex`.
 
 import { onAborted } from "../async/sync/abort.ts";
-import { Canceler } from "../async/sync/canceler.ts";
-import type { Permit } from "../async/sync/semaphore.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import { hex } from "../bytes/hex.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import type { CommitListener, Interest } from "./commit_index.ts";
 import type { FeedDependencies } from "./feed_dependencies.ts";
-import { type FeedHub, getOrCreateHub, type SnapshotReason } from "./feed_hub.ts";
+import { type FeedHub, getOrCreateHub } from "./feed_hub.ts";
+import { ReadTurn } from "./read_turn.ts";
 
 export interface SubscriptionListener extends CommitListener {
   /** `Subscription.resolvedTs` has advanced. */
@@ -68,20 +67,19 @@ export async function subscribe(deps: FeedDependencies, options: SubscriptionOpt
 export class Subscription {
   /** A timestamp fetched after the subscription began, if it started the feed. */
   startTs: bigint | undefined;
-  readonly #deps: FeedDependencies;
+  readonly readTurn: ReadTurn;
   readonly #hub: FeedHub;
   readonly #feed: SharedFeed;
   readonly #listener: SubscriptionListener;
   readonly #stopAbortListener: (() => void) | undefined;
   #stopListening: (() => void) | undefined;
-  #pollWait: Canceler | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(
     deps: FeedDependencies,
     { feed, listener, signal }: Pick<SubscriptionOptions, "listener" | "signal"> & { feed: SharedFeed },
   ) {
-    this.#deps = deps;
+    this.readTurn = new ReadTurn(deps);
     this.#hub = getOrCreateHub(deps);
     this.#feed = feed;
     this.#listener = listener;
@@ -113,30 +111,6 @@ export class Subscription {
     this.#stopListening = interest && this.#closing === undefined
       ? this.#hub.commits.add(this.#listener, interest)
       : undefined;
-  }
-
-  /** Waits for a turn to read a snapshot. Returns undefined after `cancelPoll()`. */
-  async acquireReadPermit(reason: SnapshotReason, signal: AbortSignal): Promise<Permit | undefined> {
-    signal.throwIfAborted();
-    const never = Deadline.never(this.#deps.session.settings.environment.clock);
-    if (reason !== "poll") return await this.#hub.acquireReadPermit(reason, never.withSignal(signal));
-    const wait = this.#pollWait = new Canceler(() => undefined);
-    const stopListening = onAborted(signal, () => wait.abort());
-    try {
-      return await this.#hub.acquireReadPermit(reason, never.withSignal(wait.signal));
-    } catch {
-      // The wait has no timeout, so it was canceled.
-      signal.throwIfAborted();
-      return undefined;
-    } finally {
-      stopListening();
-      this.#pollWait = undefined;
-    }
-  }
-
-  /** Leaves the queue of polls, which can be long, because a reported commit needs a read now. */
-  cancelPoll(): void {
-    this.#pollWait?.abort();
   }
 
   /** Emits a rate-limited warning. */

@@ -183,7 +183,7 @@ class Watch<V> implements ItemSource<WatchedState<V>>, SubscriptionListener {
     const isLarge = this.#encodedValues.size > MAX_REREAD_ENTRIES || this.#storedBytes > MAX_REREAD_BYTES;
     if (isLarge && this.#isListening) return;
     this.#needsRead = true;
-    this.#subscription?.cancelPoll();
+    this.#subscription?.readTurn.cancelPoll();
     this.#sleeper.wake();
   }
 
@@ -219,7 +219,7 @@ class Watch<V> implements ItemSource<WatchedState<V>>, SubscriptionListener {
 
   async #read(read: WatchRead, subscription: Subscription): Promise<void> {
     const reason = read === "hinted" ? "commit" : read;
-    const permit = await subscription.acquireReadPermit(reason, this.#abortController.signal);
+    const permit = await subscription.readTurn.acquire(reason, this.#abortController.signal);
     if (permit === undefined) return;
     const hasAllHints = this.#isListening && !this.#hasGap;
     const reading = read === "hinted" && hasAllHints

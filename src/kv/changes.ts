@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // KV watches. Keys are reread after a local write or a change feed event, and polled if there is no feed.
 
+import type { SnapshotReason } from "../changes/feed_hub.ts";
+import type { ReadTurn } from "../changes/read_turn.ts";
 import { getInternals } from "../client/internals.ts";
 import { decodeExpiring } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
@@ -25,9 +27,21 @@ export async function* watchStates(
   const { client } = store;
   const abortController = new AbortController();
   const signal = AbortSignal.any([callerSignal, abortController.signal]);
-  const { clock } = getInternals(client).environment;
+  const { feeds, environment: { clock } } = getInternals(client);
   const pause = new Sleeper(clock);
-  const wake = (): void => pause.wake();
+  let readTurn: ReadTurn | undefined;
+  let reason: SnapshotReason = "initial";
+  const wake = (): void => {
+    pause.wake();
+    readTurn?.cancelPoll();
+  };
+  const read = async (): ReturnType<typeof readState> => {
+    readTurn ??= (await feeds?.())?.createReadTurn();
+    const permit = await readTurn?.acquire(reason, signal) ?? await readTurn?.acquire("commit", signal);
+    // Retries wait with the polls.
+    reason = "poll";
+    return await readState(store, keys).finally(() => permit?.release());
+  };
   for (const key of keys) store.local.subscribe(store.topicOf(key), wake, signal);
   let hasFeed = false;
   const feed = runFeed({ client, name: "The change feed of a KV watch", signal }, async () => {
@@ -45,10 +59,7 @@ export async function* watchStates(
   try {
     await store.pendingWrites(keys);
     while (!signal.aborted) {
-      const result = await retryWithBackoff(
-        { client, name: "Reading watched KV keys", signal },
-        () => readState(store, keys),
-      );
+      const result = await retryWithBackoff({ client, name: "Reading watched KV keys", signal }, read);
       if (result === undefined || signal.aborted) return;
       const { state, ttlMs } = result;
       // The feed reports an expired entry only when it is swept, so also wake up at the expiry time.
@@ -59,7 +70,8 @@ export async function* watchStates(
         lastState = state;
         yield state;
       }
-      await pause.wait(hasFeed ? expiresAt - clock.now() : POLL_MS, signal);
+      const isWoken = await pause.wait(hasFeed ? expiresAt - clock.now() : POLL_MS, signal);
+      if (isWoken || hasFeed) reason = "commit";
     }
   } finally {
     abortController.abort();
@@ -98,5 +110,5 @@ export async function runFeed(task: RetryTask, consume: () => Promise<void>): Pr
   }
 }
 
-/** The polling interval without a change feed. */
+/** The shortest polling interval without a change feed. */
 const POLL_MS = 250;

@@ -160,7 +160,7 @@ export class SharedQuery<T> {
   #invalidate(): void {
     this.#readSetIndex = undefined;
     this.#listen();
-    this.#subscription?.cancelPoll();
+    this.#subscription?.readTurn.cancelPoll();
     this.#refreshSignal.wake();
   }
 
@@ -198,7 +198,7 @@ export class SharedQuery<T> {
     const [reads, subscription] = [this.#readSetIndex?.reads, this.#subscription];
     if (reads === undefined || subscription === undefined) return;
     const { signal } = this.#abortController;
-    const permit = await subscription.acquireReadPermit("poll", signal);
+    const permit = await subscription.readTurn.acquire("poll", signal);
     if (permit === undefined) return;
     const { maxCommitTs } = subscription;
     this.#needsValidation = false;
@@ -212,7 +212,7 @@ export class SharedQuery<T> {
   async #run(reason: SnapshotReason): Promise<void> {
     const subscription = this.#subscription;
     const { signal } = this.#abortController;
-    const permit = await subscription?.acquireReadPermit(reason, signal);
+    const permit = await subscription?.readTurn.acquire(reason, signal);
     if (subscription === undefined || permit === undefined) return;
     const { maxCommitTs } = subscription;
     const { rows } = this.#bufferedChanges = { rows: [] as RowChange[], sizeBytes: 0 };

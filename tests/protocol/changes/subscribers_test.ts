@@ -6,9 +6,11 @@ import { test } from "node:test";
 import { type Client, codec, type Reader } from "../../../mod.ts";
 import { toRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { FeedHub } from "../../../src/changes/feed_hub.ts";
 import type { FeedOpener } from "../../../src/changes/reader.ts";
 import { createWatch } from "../../../src/changes/watch.ts";
 import { getInternals, INTERNALS } from "../../../src/client/internals.ts";
+import { openKv } from "../../../src/kv/mod.ts";
 import { live } from "../../../src/live/mod.ts";
 import { defineLog } from "../../../src/log/mod.ts";
 import { fault, type Playground } from "../../../src/playground/mod.ts";
@@ -185,13 +187,63 @@ for (const [name, subscribe] of Object.entries(SUBSCRIBERS)) {
     }));
 }
 
-test("live queries whose callbacks hang do not delay the others", () =>
-  inVirtualTime({ stores: 1 }, async ({ client, sleep }) => {
-    followAll(times(300, () => live(client, RANGE, (reader) => reader.get("k/a").then(() => sleep(5_000)))));
-    const results = followAll([live(client, RANGE, (reader) => reader.has("k/a"))]);
-    await sleep(500);
-    assert.equal(results[0]?.value, false);
-    await sleep(5_000);
+const HANGING_CALLBACKS = {
+  "after a read": (reader: Reader, hang: () => Promise<void>) => reader.get("k/a").then(hang),
+  "inside a scan": async (reader: Reader, hang: () => Promise<void>) => {
+    for await (const _ of reader.scan(RANGE)) await hang();
+  },
+};
+
+for (const [place, callback] of Object.entries(HANGING_CALLBACKS)) {
+  test(`live queries whose callbacks hang ${place} do not delay the others`, () =>
+    inVirtualTime({ stores: 1 }, async ({ client, sleep }) => {
+      await put(client, ["k/a"], "1");
+      followAll(times(300, () => live(client, RANGE, (reader) => callback(reader, () => sleep(5_000)))));
+      const results = followAll([live(client, RANGE, (reader) => reader.has("k/a"))]);
+      await sleep(500);
+      assert.equal(results[0]?.value, true);
+      await sleep(5_000);
+    }));
+}
+
+test("without a feed, 1,000 KV watches poll at most 500 times a second, and a local write does not wait", () =>
+  inVirtualTime({ stores: 1 }, async ({ client, cluster, open, sleep }) => {
+    // API version 1 has no feed for this prefix.
+    const kv = openKv(client, { prefix: "r/" });
+    const otherKv = openKv(await open(), { prefix: "r/" });
+    const results = followAll(times(1_000, (i) => kv.watch([["k", i % 2]])));
+    await sleep(1_000);
+    const reads = countReads(cluster);
+    await sleep(2_000);
+    const count = countReads(cluster) - reads;
+    assert.ok(count > 800 && count <= 2 * 500 + 128, `${count} polls`);
+    const countOf = (value: string): number => results.filter((state) => state?.[0].value === value).length;
+    await kv.set(["k", 0], "local");
+    await sleep(100);
+    assert.equal(countOf("local"), 500);
+    await otherKv.set(["k", 1], "remote");
+    await sleep(3_000);
+    assert.equal(countOf("remote"), 500);
+    for (const database of [kv, otherKv]) database.close();
+  }));
+
+test("1,000 KV watches that read one change converge at the store's capacity, and other calls stay fast", () =>
+  inVirtualTime({ stores: 1 }, async ({ client, cluster, clock, warnings, sleep }) => {
+    const kv = openKv(client);
+    const results = followAll(times(1_000, () => kv.watch([["k"]])));
+    await sleep(1_000);
+    cluster.setStoreCapacity(1n, { serviceMs: 10, concurrency: 4 });
+    await kv.set(["k"], 1);
+    let slowestMs = 0;
+    while (!results.every((state) => state?.[0].value === 1)) {
+      const sentAt = clock.now();
+      await (await client.snapshot()).get("other");
+      slowestMs = Math.max(slowestMs, clock.now() - sentAt);
+      await sleep(250);
+    }
+    assert.ok(slowestMs < 500, `a get() took ${slowestMs} ms`);
+    assert.deepEqual(warnings, []);
+    kv.close();
   }));
 
 test("an outage causes a few warnings a minute, whatever the number of subscribers and views", () =>
@@ -293,6 +345,27 @@ test("stuck feeds together buffer at most 128 MiB, delay no other feed, and lose
       assert.deepEqual(keys, times(10, (round) => `k/${i}/${round}`));
       await reader.close();
     }
+  }));
+
+test("slow feeds whose backlogs together exceed the client's limit do not keep evicting each other", (t) =>
+  inVirtualTime({ stores: 1 }, async ({ client, sleep }) => {
+    const { ts: since } = await client.snapshot();
+    const value = new Uint8Array(2_000_000);
+    for (let i = 0; i < 30; i++) await put(client, [`k/${i}`], value);
+    const subscriptions = t.mock.method(FeedHub.prototype, "subscribe");
+    await Promise.all(times(4, async (index) => {
+      // Feeds that start together would share their rows.
+      await sleep(1_500 * index);
+      const keys: string[] = [];
+      for await (const { changes } of client.changes(RANGE, { since })) {
+        keys.push(...changes.map(({ key }) => utf8Decode(key)));
+        if (keys.length >= 30) break;
+        await sleep(2_000);
+      }
+      assert.deepEqual(keys, times(30, (i) => `k/${i}`));
+    }));
+    const scans = subscriptions.mock.callCount();
+    assert.ok(scans <= 12, `${scans} incremental scans`);
   }));
 
 for (const isBuffered of [true, false]) {
