@@ -15,11 +15,13 @@ import { crc64 } from "../../src/bytes/crc64.ts";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import { contains, type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { LazyIterator } from "../../src/changes/lazy_iterator.ts";
 import { splitTikvUrl } from "../../src/client/url.ts";
 import { NULL_KEYSPACE_ID } from "../../src/codec/keyspace.ts";
 import { UsageError } from "../args/arguments.ts";
 import { formatDuration, formatTime, getDurationOption } from "../args/duration.ts";
 import { type CommandLine, getStringOption, loadConnectOptions, parseRange } from "../args/options.ts";
+import { openFeed } from "../backup/backup_run.ts";
 import type { ClientCommand } from "../client/connect.ts";
 import { assertTransactionalRange, checkDataMode } from "../client/data_mode.ts";
 import { formatBytes } from "../formats/encoding.ts";
@@ -249,11 +251,12 @@ class CopyJob {
     let pendingWrites = new KeyMap<Uint8Array | undefined>();
     let bytes = 0;
     let count = 0;
-    const startPosition = state.cursor ?? state.ts;
-    for await (
-      const event of source.changes(range, { since: startPosition, signal, spillDirectory: spillDirectory() })
-    ) {
-      for (const { key, value } of event.changes) {
+    // Unlike `changes()`, this reader does not count as stuck during a long comparison or a slow write.
+    const options = { since: state.cursor ?? state.ts, signal, spillDirectory: spillDirectory() };
+    const open = () => openFeed(source, range, options);
+    for await (const event of new LazyIterator({ assertInScope: () => {} }, open, (event) => event)) {
+      const ts = event.ts as Timestamp;
+      for (const { key, value } of event.rows) {
         // The target may have unrelated data outside the range, which the comparison does not cover.
         if (!contains(range, key)) continue;
         pendingWrites.set(key, value);
@@ -269,10 +272,10 @@ class CopyJob {
       pendingWrites = new KeyMap();
       bytes = 0;
       await this.#save(false);
-      this.#status.show(`follows: ${plural(count, "transaction")}, up to ${formatTime(event.ts)}`);
+      this.#status.show(`follows: ${plural(count, "transaction")}, up to ${formatTime(ts)}`);
       if (isCompared || event.kind !== "resolved" || event.ts < catchUpTs) continue;
       isCompared = true;
-      const isEqual = await this.#compare(event.ts, signal);
+      const isEqual = await this.#compare(ts, signal);
       if (args.values.once === true || !isEqual) return isEqual ? 0 : EXIT_DIFFERENT;
     }
     return 0;
