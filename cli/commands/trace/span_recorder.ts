@@ -7,7 +7,7 @@ import type { SpanLike, SpanStart, SpanValue, TracerLike } from "../../../src/ob
 export interface RecordedSpan {
   readonly name: string;
   readonly attributes: Record<string, SpanValue>;
-  readonly startedAt: number;
+  startedAt: number;
   endedAt: number | undefined;
   hasFailed: boolean;
   readonly events: { readonly name: string; readonly at: number }[];
@@ -52,8 +52,13 @@ function createSpanHandle(span: RecordedSpan): SpanLike {
     setStatus: ({ code }) => {
       span.hasFailed = code === STATUS_ERROR;
     },
-    end: (time = Date.now()) => {
-      span.endedAt = time;
+    end: (time) => {
+      // The client times its own spans precisely, whereas `Date.now()` has whole milliseconds.
+      const childEnds = span.children.flatMap(({ endedAt }) => endedAt ?? []);
+      if (time === undefined && childEnds.length > 0) {
+        span.startedAt = Math.min(...span.children.map(({ startedAt }) => startedAt));
+        span.endedAt = Math.max(...childEnds);
+      } else span.endedAt = time ?? Date.now();
     },
   };
 }
