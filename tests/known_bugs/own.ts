@@ -68,7 +68,7 @@ export const OWN: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/simulation/canceled_locks_test.ts",
       filter: "under faults",
-      seed: 2,
+      seed: 3,
       failure: "committed and 0 undetermined increments",
     },
   },
@@ -304,7 +304,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/simulation/everything_test.ts",
-      seed: 3,
+      seed: 2,
       failure: "was reported as committed at",
     },
   },

@@ -10,7 +10,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 test("[RPC-017] requests to an unresponsive region do not starve other regions on its store", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, seed: 1, stores: 1, splitKeys: ["m"] });
-  const client = await clock.run(connect(cluster, { maxInFlightRequests: 16 }));
+  const client = await clock.run(connect(cluster, { maxInFlightRequests: 12 }));
   await clock.run(client.raw.put("a", "1"));
   const { id: regionId } = cluster.regionOf("z");
   cluster.faults.add({ method: "RawPut", regionId }, fault.dropRequest());
