@@ -149,7 +149,15 @@ const MAX_RESPONSE_BYTES = 1 << 20;
 
 const CONDITIONS: readonly Condition[] = [
   {
-    matches: (_, { stateName }) => stateName === "Down",
+    // PD calls a new store down until its first heartbeat.
+    matches: ({ report }, { stateName }) => stateName === "Down" && !report?.capacityBytes,
+    says: "starting",
+    answer: "no heartbeat yet",
+    isGood: true,
+    advice: `if this persists, ${NO_HEARTBEAT_HINT}`,
+  },
+  {
+    matches: ({ report }, { stateName }) => stateName === "Down" && Boolean(report?.capacityBytes),
     says: "down",
     answer: "PD is replacing its replicas",
     isGood: false,

@@ -66,6 +66,7 @@ test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat 
     ["Up", "Disconnected", "Down"].map((stateName) => findings({}, { stateName })),
     ["", "BAD disconnected", "BAD down"],
   );
+  assert.equal(findings({ capacityBytes: 0 }, { stateName: "Down" }), "WARN starting");
 });
 
 test("fetchReserveBytes() reads storage.reserve-space, and returns undefined for another response", async () => {
