@@ -150,14 +150,14 @@ const MAX_RESPONSE_BYTES = 1 << 20;
 const CONDITIONS: readonly Condition[] = [
   {
     // PD calls a new store down until its first heartbeat.
-    matches: ({ report }, { stateName }) => stateName === "Down" && !report?.capacityBytes,
+    matches: ({ report }, { stateName }) => stateName === "Down" && report === undefined,
     says: "starting",
     answer: "no heartbeat yet",
     isGood: true,
     advice: `if this persists, ${NO_HEARTBEAT_HINT}`,
   },
   {
-    matches: ({ report }, { stateName }) => stateName === "Down" && Boolean(report?.capacityBytes),
+    matches: ({ report }, { stateName }) => stateName === "Down" && report !== undefined,
     says: "down",
     answer: "PD is replacing its replicas",
     isGood: false,

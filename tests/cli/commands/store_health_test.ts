@@ -66,7 +66,8 @@ test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat 
     ["Up", "Disconnected", "Down"].map((stateName) => findings({}, { stateName })),
     ["", "BAD disconnected", "BAD down"],
   );
-  assert.equal(findings({ capacityBytes: 0 }, { stateName: "Down" }), "WARN starting");
+  const newStore = storeFindings({ id: 1n, state: "up" } as PdStore, { stateName: "Down" });
+  assert.deepEqual(newStore.map(({ says, isGood }) => [says, isGood]), [["starting", true]]);
 });
 
 test("fetchReserveBytes() reads storage.reserve-space, and returns undefined for another response", async () => {
