@@ -35,7 +35,7 @@ function lazyKind<T extends object>(fields: readonly (keyof T)[]): Lazy<T> {
 const FILE = ["kind", "proto", "deprecated", "name"] as const;
 const TYPE = [...FILE, "file", "typeName"] as const;
 
-const lazyFile = lazyKind<DescFile>([
+const lazyFile = /* @__PURE__ */ lazyKind<DescFile>([
   ...FILE,
   "edition",
   "dependencies",
@@ -45,7 +45,7 @@ const lazyFile = lazyKind<DescFile>([
   "services",
   "toString",
 ]);
-export const lazyMessage: Lazy<DescMessage> = lazyKind<DescMessage>([
+export const lazyMessage: Lazy<DescMessage> = /* @__PURE__ */ lazyKind<DescMessage>([
   ...TYPE,
   "parent",
   "fields",
@@ -57,7 +57,7 @@ export const lazyMessage: Lazy<DescMessage> = lazyKind<DescMessage>([
   "nestedExtensions",
   "toString",
 ]);
-export const lazyEnum: Lazy<DescEnum> = lazyKind<DescEnum>([
+export const lazyEnum: Lazy<DescEnum> = /* @__PURE__ */ lazyKind<DescEnum>([
   ...TYPE,
   "parent",
   "open",
@@ -66,8 +66,8 @@ export const lazyEnum: Lazy<DescEnum> = lazyKind<DescEnum>([
   "sharedPrefix",
   "toString",
 ]);
-const lazyService = lazyKind<DescService>([...TYPE, "methods", "method", "toString"]);
-export const lazyMethod: Lazy<DescMethod> = lazyKind<DescMethod>([
+const lazyService = /* @__PURE__ */ lazyKind<DescService>([...TYPE, "methods", "method", "toString"]);
+export const lazyMethod: Lazy<DescMethod> = /* @__PURE__ */ lazyKind<DescMethod>([
   ...FILE,
   "parent",
   "localName",

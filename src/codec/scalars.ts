@@ -6,7 +6,7 @@ import { TikvError } from "../errors.ts";
 import type { KeyCodec, PrefixKeyCodec } from "./codec.ts";
 
 /** The identity codec for bytes. It does not copy in either direction. */
-export const bytes: PrefixKeyCodec<Uint8Array> = Object.freeze({
+export const bytes: PrefixKeyCodec<Uint8Array> = /* @__PURE__ */ Object.freeze({
   ordered: true,
   encode: assertBytes,
   decode: (encoded: Uint8Array) => encoded,
@@ -20,7 +20,7 @@ export const bytes: PrefixKeyCodec<Uint8Array> = Object.freeze({
  * Strings as UTF-8. Keys sort by code point. A lone surrogate is a `TypeError`; malformed bytes are a `codec`
  * error.
  */
-export const utf8: PrefixKeyCodec<string> = Object.freeze({
+export const utf8: PrefixKeyCodec<string> = /* @__PURE__ */ Object.freeze({
   ordered: true,
   encode: encodeString,
   decode: utf8Decode,
@@ -31,7 +31,7 @@ export const utf8: PrefixKeyCodec<string> = Object.freeze({
 });
 
 /** Integers from 0 to 2^64 - 1 in 8 bytes, big endian. */
-export const uint64: KeyCodec<bigint> = Object.freeze({
+export const uint64: KeyCodec<bigint> = /* @__PURE__ */ Object.freeze({
   ordered: true,
   encode: (value: bigint) => {
     assertBigInt(value, 0n, 2n ** 64n - 1n);
@@ -41,7 +41,7 @@ export const uint64: KeyCodec<bigint> = Object.freeze({
 });
 
 /** Integers from -2^63 to 2^63 - 1 in 8 bytes, big endian, with the sign bit flipped. */
-export const int64: KeyCodec<bigint> = Object.freeze({
+export const int64: KeyCodec<bigint> = /* @__PURE__ */ Object.freeze({
   ordered: true,
   encode: (value: bigint) => {
     assertBigInt(value, -(2n ** 63n), 2n ** 63n - 1n);
@@ -54,7 +54,7 @@ export const int64: KeyCodec<bigint> = Object.freeze({
  * Numbers as order-preserving IEEE 754 doubles in 8 bytes: the sign bit is flipped, and for negative numbers
  * all other bits too. -0 sorts before 0, and `NaN` last.
  */
-export const float64: KeyCodec<number> = Object.freeze({
+export const float64: KeyCodec<number> = /* @__PURE__ */ Object.freeze({
   ordered: true,
   encode: (value: number) => {
     if (typeof value !== "number") throw typeError(value, "a number");
@@ -64,7 +64,7 @@ export const float64: KeyCodec<number> = Object.freeze({
 });
 
 /** `false` and `true` as a byte 0 or 1. */
-export const boolean: KeyCodec<boolean> = Object.freeze({
+export const boolean: KeyCodec<boolean> = /* @__PURE__ */ Object.freeze({
   ordered: true,
   encode: (value: boolean) => {
     if (typeof value !== "boolean") throw typeError(value, "a boolean");
