@@ -66,11 +66,12 @@ export const VARIANTS = {
   "optimistic": (plan) => callOf(plan, { mode: "optimistic", maxAttempts: 100 }),
   "batchGetForUpdate": (plan) =>
     callOf(plan, { mode: "pessimistic" }, (txn, keys) => txn.batchGetForUpdate(keys)),
-  "hand-ordered": (plan) =>
+  "hand-ordered": (plan) => callOf(plan, { mode: "pessimistic" }, lockInOrder),
+  // A lower bound on the cost of "default", which must read before it knows the keys.
+  "read, then hand-ordered": (plan) =>
     callOf(plan, { mode: "pessimistic" }, async (txn, keys) => {
-      const values = new Map<string, bigint | undefined>();
-      for (const key of keys.sort()) values.set(key, await txn.getForUpdate(key));
-      return values;
+      for (const key of keys) await txn.get(key);
+      return await lockInOrder(txn, keys);
     }),
 } as const satisfies Record<string, (plan: Plan) => Call>;
 
@@ -146,6 +147,12 @@ function callOf(plan: Plan, options: TransactionOptions, lock?: Lock): Call {
     }
   };
   return { body, options, adds: sumOf(plan) };
+}
+
+async function lockInOrder(txn: Counters, keys: string[]): ReturnType<Lock> {
+  const values = new Map<string, bigint | undefined>();
+  for (const key of keys.sort()) values.set(key, await txn.getForUpdate(key));
+  return values;
 }
 
 function scanAndWrite(first: number, offset: number): Call {

@@ -27,6 +27,8 @@ export interface TxnContext {
   readonly isSerializable?: boolean | undefined;
   /** The TTL of pessimistic locks. @default {MANAGED_LOCK_TTL_MS} */
   readonly lockTtlMs?: number | undefined;
+  /** Called when a lock request has used up one wait in TiKV, and is sent again. */
+  readonly onLockWait?: (() => void) | undefined;
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
   /** Throws if GC may have removed versions that conflict detection needs. */
   readonly checkSafePoint?: ((operation: Operation) => void | Promise<void>) | undefined;

@@ -4,7 +4,6 @@
 import { clampBackoffMs, nextBackoffMs } from "../async/operation/backoff.ts";
 import { markThrownByCaller } from "../async/operation/caller_frames.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import { KeySet } from "../bytes/key_map.ts";
 import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
 import { sentinelKeyOf } from "./serializable/range_queue.ts";
@@ -35,16 +34,14 @@ export interface Attempt<H> {
 export interface AttemptPlan {
   /** Starts at 1. */
   readonly number: number;
-  readonly isPessimistic: boolean;
-  /** The keys on which earlier attempts conflicted; empty until `pessimisticAfter` is reached. */
-  readonly conflictKeys: readonly Uint8Array[];
+  /** Whether `pessimisticAfter` has been reached. */
+  readonly isEscalated: boolean;
 }
 
 export interface RetryOptions<H> {
   readonly maxAttempts: number;
   /** The number of conflicts after which attempts are pessimistic. */
   readonly pessimisticAfter: number;
-  readonly isPessimistic: boolean;
   /** Begins an attempt's transaction at a new startTs. */
   readonly begin: (plan: AttemptPlan, operation: Operation) => Promise<Attempt<H>>;
   /** Aborted when the client is closed. */
@@ -65,14 +62,11 @@ export async function runTransaction<H, T>(
   options: RetryOptions<H>,
   operation: Operation,
 ): Promise<T> {
-  let { isPessimistic } = options;
   let conflicts = 0;
-  const conflictKeys = new KeySet();
   for (let number = 1;; number++) {
-    const lockedKeys = isPessimistic && conflicts >= options.pessimisticAfter ? [...conflictKeys] : [];
     const result = await runAttempt(body, {
       ...NO_PRETENURE,
-      plan: { number, isPessimistic, conflictKeys: lockedKeys },
+      plan: { number, isEscalated: conflicts >= options.pessimisticAfter },
       options,
       operation,
     });
@@ -82,9 +76,7 @@ export async function runTransaction<H, T>(
     const reason = result.isRolledBack ? retryReasonOf(error) : undefined;
     if (reason === undefined) throw withContext(error, { transactionAttempts: number });
     if (number >= options.maxAttempts) throw withContext(error, { transactionAttempts: number });
-    const keys = conflictKeysOf(reason);
-    for (const key of keys ?? []) conflictKeys.add(key);
-    if (keys !== undefined && ++conflicts >= options.pessimisticAfter) isPessimistic = true;
+    if (conflictKeysOf(reason) !== undefined) conflicts++;
     if (options.skipsBackoff?.(reason) === true) options.onRetry(reason, number, 0);
     else await waitBeforeRetry({ ...options, number, reason }, operation);
   }

@@ -15,7 +15,6 @@ import {
   type TxnSettings,
 } from "./transaction/options.ts";
 import { ClientContention } from "./contention/client_contention.ts";
-import { LEASE_MS } from "./contention/key_queue.ts";
 import { confirmLockValues, PRE_LOCK_TTL_MS } from "./contention/pre_locks.ts";
 import { Reservation } from "./contention/reservation.ts";
 import { type TxnContext } from "./context.ts";
@@ -98,11 +97,11 @@ export class Transactions {
           ...NO_PRETENURE,
           maxAttempts,
           pessimisticAfter,
-          isPessimistic: settings.isPessimistic,
           closing: session.closing,
           skipsBackoff: (error) => reservation?.next?.queuedError === error,
           onEnd: () => reservation?.end(),
-          begin: async ({ number, isPessimistic, conflictKeys }, attemptOperation) => {
+          begin: async ({ number, isEscalated }, attemptOperation) => {
+            const isPessimistic = settings.isPessimistic || isEscalated;
             const canRetry = number < maxAttempts;
             const prediction = reservation?.next;
             const hooks = reservation = new Reservation({
@@ -110,22 +109,22 @@ export class Transactions {
               prediction,
               canRetry,
               canLock,
+              isPessimistic,
             });
             if (prediction !== undefined) {
               const deadline = attemptOperation.deadline.withSignal(session.closing);
               await measureStep(
                 { details: settings.details, session },
                 { step: "lock" },
-                () => hooks.reserve(conflictKeys, settings.maxKeys, deadline),
+                () => hooks.reserve(prediction, deadline, { isEscalated }),
               );
             }
             // TiKV's deadlock detector does not cover a prewrite that backs off on a lock. The prewrite
             // therefore fails instead, and the retry waits with pessimistic locks.
             const abortOnLockWait = !isPessimistic && canLock && (canRetry || hooks.hasPreLocks);
             const rangeLockRole = hooks.hasPreLocks ? "holds" : canRetry ? "yields" : undefined;
-            const maxLockWaitMs = hooks.hasPreLocks && canRetry ? LEASE_MS : undefined;
             const core = await this.#open(
-              { ...settings, isPessimistic, abortOnLockWait, maxLockWaitMs, rangeLockRole },
+              { ...settings, isPessimistic, abortOnLockWait, rangeLockRole },
               attemptOperation,
               hooks,
             );
@@ -216,6 +215,7 @@ export class Transactions {
       minCommitTs: new MinCommitTs(),
       isSerializable: settings.isSerializable,
       lockTtlMs: hooks?.hasPreLocks === true ? PRE_LOCK_TTL_MS : undefined,
+      onLockWait: hooks && (() => hooks.release({ isWaiting: true })),
       onBackground: hooks === undefined ? settings.onBackground : (task) => {
         hooks.onBackground(task);
         settings.onBackground?.(task);

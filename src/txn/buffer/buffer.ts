@@ -44,7 +44,7 @@ export interface BufferFreeze extends Disposable {
  * and returned bytes are never overwritten by later writes.
  */
 export class WriteBuffer implements BufferView {
-  readonly #limits: Readonly<Record<keyof BufferLimits, number>>;
+  #limits: Readonly<Record<keyof BufferLimits, number>>;
   readonly #hint: string | undefined;
   readonly #onMemoryChange: ((memoryBytes: number) => void) | undefined;
   #store: BufferStore = new BufferStore();
@@ -160,6 +160,11 @@ export class WriteBuffer implements BufferView {
     this.#subtractEntry(id);
     this.#addEntry(id, flags);
     this.#compact();
+  }
+
+  /** Lifts the limits on the totals, for keys that the client adds on its own. */
+  liftLimits(): void {
+    this.#limits = { ...this.#limits, maxKeys: Infinity, maxTotalBytes: Infinity };
   }
 
   /** Opens a stage, whose writes can be undone together, and returns its handle. */

@@ -14,23 +14,21 @@ export interface KeyFacts {
   readonly isRemote: boolean;
 }
 
-/** Returns the keys that a retry pre-locks. `isForced` locks even without evidence of other clients. */
+/** Returns the groups of keys that a retry pre-locks. `isForced` needs no evidence of other clients. */
 export function chooseLocks<K extends KeyFacts>(
   keys: readonly K[],
-  { isForced, maxKeys }: { readonly isForced: boolean; readonly maxKeys: number },
-): K[] {
+  { isForced }: { isForced: boolean },
+): K[][] {
   const remoteKeys = keys.filter(({ isRemote }) => isRemote);
   // Locking a key serializes its readers, so do it only if validation would almost always fail.
   const locksReads = remoteKeys.filter(({ access }) => access === "read").length > MAX_UNLOCKED_READS;
-  return keys.filter(({ access, isStable, isRemote }) => {
-    // Pre-locks count toward `maxKeys`.
-    if (access === "read" && 2 * keys.length > maxKeys) return false;
-    if (isStable !== undefined) return isStable;
-    if (access === "update") return isForced || remoteKeys.length > 0;
-    // A blind write may be derived from an updated value, like an order's number. Locking it would block
-    // the holder of that value, which now needs this key.
-    return access === "write" ? isRemote : locksReads;
-  });
+  const isFirst = ({ access, isStable, isRemote }: K): boolean => {
+    if (access === "update") return isForced || (isStable ?? remoteKeys.length > 0);
+    return isStable ?? (access === "write" ? isRemote : locksReads);
+  };
+  // A blind write may be derived from an updated value, like an order's number. Locking it before that value
+  // would block the value's holder, which now needs this key.
+  return [keys.filter(isFirst), keys.filter((key) => isForced && key.access === "write" && !isFirst(key))];
 }
 
 /** `fail-on-lock` and `wait` say how a commit treats a live lock. `requeue` fails without sending it. */
@@ -48,8 +46,8 @@ export interface CommitFacts {
 }
 
 export function commitActionOf({ state, canRetry, canLock, mustQueue, isRemote }: CommitFacts): CommitAction {
-  if (state === "locked") return "fail-on-lock";
   if (!canRetry) return "wait";
+  if (state === "locked") return "fail-on-lock";
   if (mustQueue) return "requeue";
   return canLock && (state !== "unreserved" || isRemote) ? "fail-on-lock" : "wait";
 }

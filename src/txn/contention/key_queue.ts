@@ -16,8 +16,6 @@ export interface KeyClaim {
 
 /** An attempt's hold on all its keys. It expires after `LEASE_MS`, unless it is renewed. */
 export interface Permit {
-  /** Whether one of the keys had local contention when the permit was granted. */
-  readonly isHot: boolean;
   /** The previous holders of these keys that passed a commit to `end()`; at most one per key. */
   readonly predecessors: readonly PendingCommit[];
   /** Restarts the lease, which does not regain released keys. `onExpired` is called unless `release()` is. */
@@ -63,10 +61,10 @@ export class KeyQueue {
     return this.#keys.size === 0 && this.#remoteKeys.isEmpty;
   }
 
-  /** Whether the key is contended, and a commit with this claim would conflict with a holder or waiter. */
+  /** Whether a commit with this claim would conflict with a holder or waiter. */
   isQueued({ key, isWrite }: KeyClaim): boolean {
     const state = this.#keys.get(key);
-    if (state === undefined || (!state.isHot && !this.#remoteKeys.has(key))) return false;
+    if (state === undefined) return false;
     if (isWrite && state.waiting.size > 0) return true;
     return conflictsWithHolder({ state, isWrite }) && [...state.holders].some(({ entry }) => !entry.hasEnded);
   }
@@ -94,7 +92,6 @@ export class KeyQueue {
     };
     let lease = this.#clock.timer(LEASE_MS, () => release(0), { background: true });
     return {
-      isHot: entry.claims.some(({ state }) => state.isHot),
       predecessors: entry.claims.flatMap(({ state }) => state.lastCommit ?? []),
       renew: (leaseMs, onExpired) => {
         lease.cancel();
@@ -116,7 +113,6 @@ export class KeyQueue {
     this.#keys.add(key, state);
     state.window = this.#remoteKeys.has(key) ? 0 : MAX_OVERTAKES;
     const claim = { key, isWrite, entry, state, ticket: state.tickets++ };
-    state.isHot ||= conflictsWithHolder(claim) || conflictingWaiters(claim).size > 0;
     const [oldest] = state.waiting;
     if (entry.sequence < 0 && oldest !== undefined) {
       claim.ticket = oldest.ticket - 1;
@@ -194,8 +190,6 @@ class KeyState {
   writers = new Set<QueuedClaim>();
   /** One writer, or any number of readers. */
   readonly holders = new Set<QueuedClaim>();
-  /** Whether two claims on the key have conflicted since its queue was last empty. */
-  isHot = false;
   lastCommit: PendingCommit | undefined;
 }
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Pre-locks are provisional, like the fair locks of a statement, and so invisible to an optimistic callback.
-// Its commit keeps them, and locks all other keys with forUpdateTs = readTs. It therefore detects the same
-// conflicts as an optimistic transaction that began at readTs.
+// Pre-locks are invisible to the callback. Its commit keeps them, and locks all other keys with forUpdateTs =
+// readTs. It therefore detects the same conflicts as a transaction that began at readTs.
 //
 // The values in the lock responses serve the callback's reads. They equal the snapshot at readTs unless a
 // lock was lost or expired, as in a leader failover, and the key was then written. A prewrite of the locked
@@ -10,9 +9,10 @@
 // includes the locks without values, since an insert fails if its lock found the key.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { equalBytes } from "../../bytes/compare.ts";
+import { compareBytes, equalBytes } from "../../bytes/compare.ts";
+import { concatBytes } from "../../bytes/concat.ts";
 import { KeySet } from "../../bytes/key_map.ts";
-import { ALL_KEYS } from "../../bytes/key_range.ts";
+import { utf8Encode } from "../../bytes/utf8.ts";
 import type { Timestamp } from "../../types.ts";
 import { MAX_ORDERED_KEYS } from "../pessimistic/ordered_locks.ts";
 import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
@@ -20,23 +20,15 @@ import { readConflictError } from "../serializable/conflict.ts";
 import type { TransactionData } from "../transaction/data.ts";
 import type { ReadWriteSet } from "./read_write_set.ts";
 
-export interface PreLockRequest {
-  /** Sorted and distinct. */
-  readonly keys: readonly Uint8Array[];
-  /** The longest wait for one key. */
-  readonly waitMs: number;
-  readonly returnsValues: boolean;
-}
-
-/** Equals the TTL of a small prewrite. */
+/** Equals the TTL of a small prewrite, so that a crash blocks the keys no longer than a prewrite would. */
 export const PRE_LOCK_TTL_MS = 3_000;
 /** The timeout for locking one batch, so that a silent store cannot block the keys of the others. */
 export const MAX_BATCH_MS = 5_000;
 
-/** Adds provisional locks, in key order. Returns those that were not held before. */
+/** Pre-locks keys in key order, waiting up to `waitMs` for each. Returns the locks that are new. */
 export async function preLock(
   { settings, locks }: TransactionData,
-  { keys, waitMs, returnsValues }: PreLockRequest,
+  { keys, waitMs, returnsValues }: { keys: readonly Uint8Array[]; waitMs: number; returnsValues: boolean },
   operation: Operation,
 ): Promise<LockedKey[]> {
   const options = {
@@ -49,12 +41,18 @@ export async function preLock(
     isPreLock: true,
   };
   const locked: LockedKey[] = [];
+  const targets = keys.toSorted(compareBytes).map((key) => ({ key, shouldNotExist: false }));
   for (let from = 0; from < keys.length; from += MAX_ORDERED_KEYS) {
-    const targets = keys.slice(from, from + MAX_ORDERED_KEYS).map((key) => ({ key, shouldNotExist: false }));
+    const batch = targets.slice(from, from + MAX_ORDERED_KEYS);
     const deadline = waitMs === Infinity ? undefined : operation.deadline.within(MAX_BATCH_MS);
-    locked.push(...await locks.lock(targets, options, operation.fork({ deadline })));
+    locked.push(...await locks.lock(batch, options, operation.fork({ deadline })));
   }
   return locked;
+}
+
+/** Returns a key next to `keys` that no other transaction needs. As the primary, it is never released early. */
+export function privateKeyOf({ txn }: TransactionData, [key]: readonly Uint8Array[]): Uint8Array {
+  return concatBytes((key as Uint8Array).subarray(0, 256), utf8Encode(`\0${txn.startTs}`));
 }
 
 /** Whether the values of the locks save the attempt's point reads. Otherwise one BatchGet reads them all. */
@@ -64,7 +62,7 @@ export function canServeReads(keys: readonly Uint8Array[], { pointReads }: ReadW
   return pointReads.every((key) => lockedKeys.has(key));
 }
 
-/** Moves the read timestamp past the pre-locks. In pessimistic mode they become ordinary locks. */
+/** Moves the read timestamp past the pre-locks. */
 export async function advanceSnapshot(
   data: TransactionData,
   { locked, prediction }: { readonly locked: readonly LockedKey[]; readonly prediction: ReadWriteSet },
@@ -75,25 +73,18 @@ export async function advanceSnapshot(
   const hasOtherKeys = prediction.hasScan || !hasValues || locked.length < prediction.keys.size;
   const ts = hasOtherKeys ? await data.txn.session.oracle.timestamp(operation) : 0n;
   data.assertActive("lock keys");
-  const { forUpdateTs } = data.locks;
-  data.reads.setTs(
-    (ts > forUpdateTs ? ts : forUpdateTs) as Timestamp,
-    locked,
-    new KeySet(prediction.pointReads),
-  );
-  if (data.settings.isPessimistic) data.locks.doneFair();
+  const readTs = ts > data.locks.forUpdateTs ? ts : data.locks.forUpdateTs;
+  data.reads.setTs(readTs as Timestamp, locked, new KeySet(prediction.pointReads));
 }
 
-/** Keeps the pre-locks for the commit, unless they would exceed `maxKeys`. Returns false if they are gone. */
-export function adoptLocks({ settings, buffer, locks }: TransactionData): boolean {
-  if (settings.isPessimistic || locks.size === 0) return settings.isPessimistic;
-  let addedCount = locks.size;
-  for (const { key } of buffer.entries(ALL_KEYS, { lockOnly: true })) {
-    if (locks.heldLock(key) !== undefined) addedCount--;
+/** Keeps the pre-locks for the commit, whose prewrite then confirms their values, unless one was replaced. */
+export async function adoptPreLocks(data: TransactionData, operation: Operation): Promise<void> {
+  data.buffer.liftLimits();
+  data.locks.adoptPreLocks();
+  for (const { target, forUpdateTs, isCached } of data.reads.lockValues) {
+    const isReplaced = data.locks.heldLock(target.key)?.forUpdateTs !== forUpdateTs;
+    if (isCached && isReplaced) return await confirmLockValues(data, operation);
   }
-  if (buffer.keyCount + addedCount <= settings.maxKeys) locks.doneFair();
-  else locks.cancelFair();
-  return locks.size > 0;
 }
 
 /** Throws a write conflict if a lock response differs from the snapshot at readTs. */

@@ -6,6 +6,7 @@ import { ALL_KEYS, contains } from "../../bytes/key_range.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import { sentinelKeyOf } from "../serializable/range_queue.ts";
 import type { TransactionData } from "../transaction/data.ts";
+import type { ClientContention } from "./client_contention.ts";
 
 /**
  * How an attempt accessed a key. A scanned range is represented by its sentinel key; see `range_queue.ts`.
@@ -27,11 +28,11 @@ export interface ReadWriteSet {
 /**
  * Returns the read/write set of an unfinished transaction. Snapshot isolation keeps no read set, so only the
  * last scan is known. Its range counts if the transaction wrote as many keys in it as the scan's limit, as an
- * append or pop does, or if `isChoice` returns true for the keys written in it.
+ * append or pop does, or if it is contended or the written keys are new.
  */
 export function readWriteSetOf(
-  { buffer, reads }: TransactionData,
-  isChoice: (sentinelKey: Uint8Array, writtenKeys: readonly Uint8Array[]) => boolean,
+  { buffer, reads, hooks }: TransactionData,
+  { contention, prediction }: { contention: ClientContention; prediction: ReadWriteSet | undefined },
 ): ReadWriteSet {
   const pointReads = reads.snapshot.cachedKeys?.(MAX_READS) ?? [];
   const keys = new KeyMap<Access>();
@@ -40,7 +41,7 @@ export function readWriteSetOf(
   const readKeys = new KeySet(pointReads);
   for (const { key, flags, write } of buffer.entries(ALL_KEYS, { lockOnly: true })) {
     const isLocked = hasFlag(flags, KEY_FLAG.locked);
-    if (write.kind === "lock-only" && !isLocked) continue;
+    if ((write.kind === "lock-only" && !isLocked) || hooks?.timedKeys?.has(key)) continue;
     keys.set(copyBytes(key), isLocked || readKeys.has(key) ? "update" : "write");
   }
   const writtenKeys = [...keys.keys()];
@@ -49,7 +50,9 @@ export function readWriteSetOf(
     if (reads.lastScan === undefined) return result;
     const { range, limit } = reads.lastScan;
     const [sentinelKey, inRange] = [sentinelKeyOf(range), writtenKeys.filter((key) => contains(range, key))];
-    if (inRange.length === 0 || (inRange.length < limit && !isChoice(sentinelKey, inRange))) return result;
+    const isChoice = contention.isContended(sentinelKey) ||
+      inRange.some((key) => prediction?.keys.has(key) === false);
+    if (inRange.length === 0 || (inRange.length < limit && !isChoice)) return result;
     for (const key of inRange) keys.set(key, "write");
     keys.set(sentinelKey, "update");
     return { ...result, sentinelKey };
@@ -59,7 +62,9 @@ export function readWriteSetOf(
     if (writtenKeys.some((key) => contains(range, key))) keys.set(sentinelKeyOf(scan.range), "update");
     else keys.add(sentinelKeyOf(scan.range), "read");
   }
-  for (const { key } of readSet.keys) keys.set(key, (keys.get(key) ?? "read") === "read" ? "read" : "update");
+  for (const { key } of readSet.keys) {
+    if (!hooks?.timedKeys?.has(key)) keys.set(key, (keys.get(key) ?? "read") === "read" ? "read" : "update");
+  }
   // Ranges with different start keys have different sentinel keys, but can share rows.
   for (const { rows } of readSet.ranges) {
     if (keys.size + rows.count > MAX_READS) continue;

@@ -14,29 +14,25 @@
 //   prediction or an early release costs only a retry.
 // - Every wait that holds a reservation is bounded. If a pre-lock is not granted in time, the attempt returns
 //   to `unreserved` and marks the key as stalled. One attempt then waits for that key alone and locks it
-//   first, and the others that need it wait for that attempt. A commit fails on a lock instead of waiting.
-// - A lease bounds the callback. A pessimistic transaction keeps its locks beyond it, since one is its
-//   primary. Instead, its locking calls fail with a write conflict if they wait for as long as a base lease.
+//   first, and the others that need it wait for that attempt.
+// - A lease bounds the callback, and a long wait for any other lock releases the reservation. A commit fails
+//   on a lock instead of waiting, unless it is the last attempt.
 // - A transaction that a reserved callback starts, on any client, goes to the front of its queue. It releases
 //   the enclosing reservation if it needs one of its keys, and its duration does not extend the next lease.
-// - Pre-locks have a short TTL, so that a crash blocks their keys no longer than a prewrite would.
 
 import { contextVariable } from "../../async/context.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
-import { redactKey } from "../../bytes/redact.ts";
 import { DeadlockError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
-import type { Timestamp } from "../../types.ts";
 import type { BackgroundTask } from "../context.ts";
 import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import type { ClientContention } from "./client_contention.ts";
 import { chooseLocks, commitActionOf, type ReservationState } from "./decisions.ts";
-import { type KeyClaim, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
-import { advanceSnapshot, canServeReads, MAX_BATCH_MS, preLock } from "./pre_locks.ts";
+import { type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
+import { advanceSnapshot, canServeReads, MAX_BATCH_MS, preLock, privateKeyOf } from "./pre_locks.ts";
 import { predict, type Prediction, QueuedConflictError } from "./prediction.ts";
 import { type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
 
@@ -46,26 +42,29 @@ export interface ReservationOptions {
   readonly canRetry: boolean;
   /** False for a pipelined transaction. */
   readonly canLock: boolean;
+  readonly isPessimistic: boolean;
 }
 
 type State =
-  | { readonly name: Exclude<ReservationState, "permitted" | "locked"> }
-  | { readonly name: "permitted"; readonly permit: Permit; readonly stalledKey: Uint8Array | undefined }
-  | { readonly name: "locked"; readonly permit: Permit };
+  | { readonly name: Exclude<ReservationState, "permitted" | "locked">; readonly permit?: undefined }
+  | { readonly name: "permitted" | "locked"; readonly permit: Permit; readonly stalledKey?: Uint8Array };
 
 /** The permit and the pre-locks of one attempt. */
 export class Reservation implements AttemptHooks {
   /** The prediction for the next attempt. */
   next: Prediction | undefined;
+  timedKeys: KeySet | undefined;
   readonly #options: ReservationOptions;
+  /** Whether the attempt may wait for other locks, and must then be able to release all its pre-locks. */
+  readonly #hasPrivatePrimary: boolean;
   #enclosing = RUNNING?.getStore();
   /** Background commits and rollbacks that still hold locks on the keys. */
   readonly #tasks: Promise<void>[] = [];
   #state: State = { name: "unreserved" };
   /** The transaction of a retry that has not ended. */
   #core: TransactionCore | undefined;
-  /** The keys to pre-lock, in key order. */
-  #lockKeys: readonly Uint8Array[] = [];
+  /** The keys to pre-lock, one group after the other. */
+  #lockGroups: readonly Uint8Array[][] = [];
   /** Taken before the commit adds the pre-locks to the write buffer. */
   #accessed: ReadWriteSet | undefined;
   readonly #createdAt: number;
@@ -75,67 +74,64 @@ export class Reservation implements AttemptHooks {
   constructor(options: ReservationOptions) {
     this.#options = options;
     this.next = options.prediction;
+    this.#hasPrivatePrimary = options.isPessimistic || !options.canRetry;
     this.#createdAt = options.contention.clock.now();
   }
 
   get hasPreLocks(): boolean {
-    return this.#lockKeys.length > 0;
+    return this.#lockGroups.length > 0;
   }
 
-  get #permit(): Permit | undefined {
-    return "permit" in this.#state ? this.#state.permit : undefined;
-  }
-
-  /** Acquires the permit, and chooses the keys to pre-lock, which include `forcedKeys`. */
-  async reserve(forcedKeys: readonly Uint8Array[], maxKeys: number, deadline: Deadline): Promise<void> {
-    const { contention: { remoteKeys }, prediction, canRetry, canLock } = this.#options;
-    if (prediction === undefined) return;
-    for (const key of forcedKeys) prediction.keys.add(key, "update");
-    await this.#acquire(prediction, deadline);
+  /** Acquires the permit, and chooses the keys to pre-lock. After `pessimisticAfter`, conflicts come first. */
+  async reserve(prediction: Prediction, deadline: Deadline, { isEscalated = false }): Promise<void> {
+    const { contention: { remoteKeys }, canRetry, canLock } = this.#options;
+    if (isEscalated) { for (const key of prediction.conflictKeys) prediction.keys.set(key, "update"); }
+    const stalledKey = await this.#acquire(prediction, deadline);
+    if (!canLock) return;
     const facts = Array.from(prediction.keys, ([key, access]) => (
       { key, access, isStable: prediction.stableKeys?.has(key), isRemote: remoteKeys.has(key) }
     ));
-    const isForced = forcedKeys.length > 0 || !canRetry;
-    const chosen = canLock ? chooseLocks(facts, { isForced, maxKeys }) : [];
-    const stalledKey = this.#state.name === "permitted" && this.#state.stalledKey || [];
-    const keys = new KeySet([...forcedKeys, ...chosen.map(({ key }) => key)].concat(stalledKey));
-    this.#lockKeys = [...keys].sort(compareBytes);
+    const isForced = isEscalated || !canRetry;
+    const groups = chooseLocks(facts, { isForced }).map((group) => group.map(({ key }) => key));
+    this.#lockGroups = [...groups, stalledKey ? [stalledKey] : []].filter(({ length }) => length > 0);
   }
 
   /** Returns the previous permit holders that have committed by `readTs`, but whose locks may still exist. */
   committedLocks(readTs: bigint): bigint[] | undefined {
     // TiKV reads the value of a lock in `committed_locks` without checking its commitTs, so check it here. An
     // async commit can have commitTs > readTs if another client has read at a future timestamp.
-    return this.#permit?.predecessors.flatMap(({ startTs, commitTs }) => commitTs <= readTs ? startTs : []);
+    return this.#state.permit?.predecessors.flatMap((txn) => txn.commitTs <= readTs ? txn.startTs : []);
   }
 
   /** Acquires the pre-locks, and prefetches the previous attempt's point reads. */
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const { prediction } = this.#options;
     if (prediction === undefined) return;
-    const { pointReads, leaseMs } = prediction;
     this.#core = core;
-    const locked = this.hasPreLocks &&
-      await core.runLocking(operation, () => this.#lock(core, prediction, operation));
-    if (locked) {
-      await advanceSnapshot(core, { locked, prediction }, operation);
-      this.#state = { name: "locked", permit: this.#permit as Permit };
-      this.#state.permit.renew(leaseMs, () => this.#release());
-    }
-    if (pointReads.length > 1 && (this.hasPreLocks || this.#permit?.isHot === true)) {
-      await core.reads.snapshot.batchGet(pointReads, operation);
+    if (this.hasPreLocks) await core.runLocking(operation, () => this.#lock(core, prediction, operation));
+    if (prediction.pointReads.length > 1) {
+      await core.reads.snapshot.batchGet(prediction.pointReads, operation);
     }
   }
 
   /** Runs the callback, so that the transactions it starts can find this reservation. */
   enclose<T>(callback: () => T): T {
     this.#calledAt = this.#options.contention.clock.now();
-    return this.#permit === undefined || RUNNING === undefined ? callback() : RUNNING.run(this, callback);
+    return this.#state.permit && RUNNING ? RUNNING.run(this, callback) : callback();
+  }
+
+  /** Gives up the permit and the pre-locks, unless the commit has begun and depends on them. */
+  release({ isWaiting = false } = {}): void {
+    const { permit } = this.#state;
+    if (permit === undefined || (this.#core?.state.name !== "active" && !isWaiting)) return;
+    this.#core?.locks.releasePreLocks({ keepsPrimary: this.#hasPrivatePrimary });
+    permit.release();
+    this.#state = { name: "released" };
   }
 
   /** Releases the permit once the attempt's locks are gone, so that the next waiter's reads do not back off. */
   end(): void {
-    const [permit, core, outer] = [this.#permit, this.#core, this.#enclosing];
+    const [{ permit }, core, outer] = [this.#state, this.#core, this.#enclosing];
     if (outer !== undefined) outer.#calledAt += this.#options.contention.clock.now() - this.#createdAt;
     // A timer that the callback has started can retain this object.
     this.#core = this.#enclosing = undefined;
@@ -149,169 +145,143 @@ export class Reservation implements AttemptHooks {
   }
 
   onBackground({ done }: BackgroundTask): void {
-    if (this.#permit !== undefined) this.#tasks.push(done);
+    if (this.#state.permit !== undefined) this.#tasks.push(done);
   }
 
   async beforeCommit(data: TransactionData, operation: Operation): Promise<boolean> {
-    const { txn: { startTs, session }, settings, locks } = data;
-    const { contention, canRetry, canLock, prediction } = this.#options;
-    const { queue, remoteKeys } = contention;
-    contention.addLocalTxn(startTs);
+    const { txn, settings, locks } = data;
+    const { contention, contention: { queue, remoteKeys }, canRetry, canLock, prediction } = this.#options;
+    contention.addLocalTxn(txn.startTs);
     const isAlone = queue.isIdle && this.#enclosing === undefined;
     if (prediction === undefined && (isAlone || data.buffer.keyCount > MAX_CLAIMS)) return false;
     await this.#awaitPredecessors(operation);
-    const { keys, sentinelKey } = this.#accessed = this.#readWriteSetOf(data);
-    const claims = claimsOf(keys);
-    this.#releaseEnclosing(keys);
-    if (this.#state.name === "locked") this.#prepareLockedCommit(data, this.#accessed);
+    const { keys, sentinelKey } = this.#accessed = readWriteSetOf(data, this.#options);
+    const claims = Array.from(keys, ([key, access]) => ({ key, isWrite: access !== "read" }));
+    const writes = claims.filter(({ isWrite }) => isWrite);
+    for (let outer = this.#enclosing; outer !== undefined; outer = outer.#enclosing) {
+      // The same key on another client can belong to another cluster or keyspace.
+      if (outer.#options.contention !== contention) continue;
+      if (writes.some(({ key }) => outer.#options.prediction?.keys.has(key))) outer.release();
+    }
+    if (this.#state.name === "locked") this.#prepareLockedCommit(data, keys);
     const canYield = locks.size === 0 && settings.filter === undefined && !settings.noWait &&
-      claims.some(({ isWrite }) => isWrite);
-    const isQueued = (claim: KeyClaim): boolean => prediction === undefined && queue.isQueued(claim);
+      writes.length > 0;
     // Other clients cannot see a write in a range, so it would keep invalidating the sentinel's holder.
     const joinsRange = sentinelKey !== undefined && prediction?.keys.has(sentinelKey) !== true &&
       contention.isContended(sentinelKey);
-    const key = joinsRange ? sentinelKey : claims.find(isQueued)?.key;
+    const key = joinsRange ? sentinelKey : claims.find((claim) => !prediction && queue.isQueued(claim))?.key;
     const isRemote = !data.locksWrites && claims.some(({ key }) => remoteKeys.has(key));
     const mustQueue = canYield && key !== undefined;
     const action = commitActionOf({ state: this.#state.name, canRetry, canLock, mustQueue, isRemote });
-    if (action !== "requeue" || key === undefined) return action === "fail-on-lock";
-    const text = redactKey(key, session.settings.revealKeys);
-    throw new QueuedConflictError(
-      `Write conflict on key ${text}: other transactions are queued for it`,
-      { key, startTs, conflictTs: 0n as Timestamp, conflictCommitTs: 0n as Timestamp, reason: "optimistic" },
-    );
+    if (action === "requeue" && key !== undefined) throw new QueuedConflictError(txn, key);
+    return action === "fail-on-lock";
   }
 
   onRollback(data: TransactionData, error: unknown): void {
-    const { contention, prediction: previous } = this.#options;
-    this.next = predict(contention, {
+    this.next = predict(this.#options, {
       error,
-      previous,
-      accessed: () => this.#accessed ?? this.#readWriteSetOf(data),
-      wasAlone: this.#permit?.isHot === true,
-      durationMs: Math.max(0, contention.clock.now() - this.#calledAt),
+      accessed: () => this.#accessed ?? readWriteSetOf(data, this.#options),
+      hadPermit: this.#state.permit !== undefined,
+      durationMs: Math.max(0, this.#options.contention.clock.now() - this.#calledAt),
     });
   }
 
-  /** Waits for a permit on the predicted keys or, if one of them is stalled, for the turn to lock that key. */
-  async #acquire({ keys, hasScan, stableKeys, leaseMs }: Prediction, deadline: Deadline): Promise<void> {
+  /** Waits for a permit on the predicted keys or, if one is stalled, for the turn to lock it, and returns it. */
+  async #acquire(prediction: Prediction, deadline: Deadline): Promise<Uint8Array | undefined> {
     const { contention: { queue, remoteKeys, stallQueue, stalledKeys }, canLock } = this.#options;
     // Locks are acquired in key order, so overlapping scans wait longest at the lowest rows. If they shared
     // contended rows, those at higher rows would overtake them until all callers were queued there.
-    const claims = claimsOf(keys, (key) => hasScan && remoteKeys.has(key));
-    const neededKeys = [...claims.flatMap(({ key, isWrite }) => isWrite ? key : []), ...this.#lockKeys];
+    const claims = Array.from(prediction.keys, ([key, access]) => (
+      { key, isWrite: access !== "read" || (prediction.hasScan && remoteKeys.has(key)) }
+    ));
+    const neededKeys = [
+      ...claims.flatMap(({ key, isWrite }) => isWrite ? key : []),
+      ...this.#lockGroups.flat(),
+    ];
     const findStalled = (): Uint8Array | undefined =>
       neededKeys.find((key) => canLock && stalledKeys.has(key));
     // A call waits for the whole queue only once.
-    const isInner = this.#enclosing !== undefined && this.#enclosing.#permit !== undefined;
-    const hasPriority = stableKeys !== undefined || isInner;
+    const isInner = this.#enclosing !== undefined && this.#enclosing.#state.permit !== undefined;
     for (;;) {
       const stalledKey = findStalled();
       const permit = stalledKey === undefined
-        ? await queue.acquire(claims.slice(0, MAX_CLAIMS), deadline, hasPriority)
+        ? await queue.acquire(claims.slice(0, MAX_CLAIMS), deadline, isInner || !!prediction.stableKeys)
         : await stallQueue.acquire([{ key: stalledKey, isWrite: true }], deadline);
-      if (stalledKey === undefined ? findStalled() === undefined : stalledKeys.has(stalledKey)) {
-        this.#state = { name: "permitted", permit, stalledKey };
-        return permit.renew(leaseMs);
+      if (stalledKey === findStalled()) {
+        this.#state = { name: "permitted", permit, ...stalledKey && { stalledKey } };
+        permit.renew(prediction.leaseMs);
+        return stalledKey;
       }
       permit.release();
     }
   }
 
-  /** Returns the pre-locks, or undefined if a store is too slow to grant them. */
-  async #lock(
-    core: TransactionCore,
-    prediction: Prediction,
-    operation: Operation,
-  ): Promise<LockedKey[] | undefined> {
+  /** Moves to `locked`, or to `released` if a store is too slow to grant the locks. */
+  async #lock(core: TransactionCore, prediction: Prediction, operation: Operation): Promise<void> {
     const { stalledKeys } = this.#options.contention;
-    const returnsValues = canServeReads(this.#lockKeys, prediction);
-    for (let waitMs = LOCK_WAIT_MS;; waitMs = Math.min(2 * waitMs, MAX_LOCK_WAIT_MS)) {
-      const { permit, stalledKey } = this.#state as Extract<State, { name: "permitted" }>;
+    const returnsValues = canServeReads(this.#lockGroups.flat(), prediction);
+    const lock = (keys: readonly Uint8Array[], waitMs: number): Promise<LockedKey[]> =>
+      preLock(core, { keys, waitMs, returnsValues }, operation);
+    for (
+      let waitMs = LOCK_WAIT_MS;
+      this.#state.name === "permitted";
+      waitMs = Math.min(2 * waitMs, MAX_WAIT_MS)
+    ) {
+      const { permit, stalledKey } = this.#state;
       await this.#awaitPredecessors(operation);
       permit.renew(MAX_BATCH_MS);
-      core.locks.startFair();
+      let locked: LockedKey[] = [];
       try {
-        let first: LockedKey[] = [];
+        if (this.#hasPrivatePrimary) await lock([privateKeyOf(core, this.#lockGroups.flat())], waitMs);
         if (stalledKey !== undefined) {
-          first = await preLock(core, { keys: [stalledKey], waitMs: Infinity, returnsValues }, operation);
+          locked = await lock([stalledKey], Infinity);
           stalledKeys.delete(stalledKey);
           permit.release();
         }
-        return first.concat(await preLock(core, { keys: this.#lockKeys, waitMs, returnsValues }, operation));
+        for (const keys of this.#lockGroups) locked = locked.concat(await lock(keys, waitMs));
+        await advanceSnapshot(core, { locked, prediction }, operation);
+        this.#state = { name: "locked", permit };
+        permit.renew(prediction.leaseMs, () => this.release());
       } catch (error) {
         // Renew the mark, so that the next waiter takes over without reserving its other keys.
-        if (stalledKey !== undefined && core.locks.size === 0) stalledKeys.add(stalledKey);
+        if (stalledKey !== undefined && locked.length === 0) stalledKeys.add(stalledKey);
         const isStalled = error instanceof LockWaitTimeoutError || error instanceof DeadlockError;
         // The batch's timeout has the kind of its longest backoff, such as `region-unavailable` in a failover.
         const isSlow = TikvError.is(error) && error.retry === "call" && !operation.deadline.isExpired();
         if (!isStalled && !isSlow) throw error;
         if (isStalled) stalledKeys.add(error.key);
-        core.locks.cancelFair();
+        core.locks.releasePreLocks({ keepsPrimary: false });
         permit.release();
         this.#state = { name: isStalled ? "unreserved" : "released" };
-        if (!isStalled) return undefined;
-        await this.#acquire(prediction, operation.deadline.withSignal(core.txn.session.closing));
+        if (isStalled) {
+          await this.#acquire(prediction, operation.deadline.withSignal(core.txn.session.closing));
+        }
       }
     }
   }
 
-  /** Gives up the permit and, in optimistic mode, the pre-locks, unless the commit has begun. */
-  #release(): void {
-    if (this.#permit === undefined || this.#core?.state.name !== "active") return;
-    if (!this.#core.settings.isPessimistic) this.#core.locks.cancelFair();
-    this.#permit.release();
-    this.#state = { name: "released" };
-  }
-
-  #releaseEnclosing(keys: ReadWriteSet["keys"]): void {
-    for (let outer = this.#enclosing; outer !== undefined; outer = outer.#enclosing) {
-      // The same key on another client can belong to another cluster or keyspace.
-      if (outer.#options.contention !== this.#options.contention) continue;
-      const outerKeys = outer.#options.prediction?.keys;
-      if ([...keys].some(([key, access]) => access !== "read" && outerKeys?.has(key))) outer.#release();
+  /** Records whether the pre-locks were needed, and chooses how the commit checks the other keys. */
+  #prepareLockedCommit({ locks, buffer }: TransactionData, keys: ReadWriteSet["keys"]): void {
+    const { contention: { remoteKeys }, prediction } = this.#options;
+    for (const key of this.#lockGroups.flat()) {
+      if (locks.isContended && keys.has(key)) remoteKeys.add(key);
+      else remoteKeys.recordUncontendedLock(key);
     }
-  }
-
-  #readWriteSetOf(data: TransactionData): ReadWriteSet {
-    const { contention, prediction } = this.#options;
-    const isNew = (key: Uint8Array): boolean => prediction?.keys.has(key) === false;
-    return readWriteSetOf(
-      data,
-      (sentinelKey, keys) => contention.isContended(sentinelKey) || keys.some(isNew),
-    );
-  }
-
-  /** Records which pre-locks were needed, and chooses how the commit checks the other keys. */
-  #prepareLockedCommit({ settings, locks, buffer }: TransactionData, { keys, hasScan }: ReadWriteSet): void {
-    const { remoteKeys } = this.#options.contention;
-    for (const key of this.#lockKeys) {
-      const access = keys.get(key);
-      if (access === undefined) remoteKeys.delete(key);
-      else if (!locks.isContended) remoteKeys.recordUncontendedLock(key);
-      else if (access !== "read" || hasScan) remoteKeys.add(key);
-    }
-    if (settings.isPessimistic || this.#options.prediction?.stableKeys !== undefined) return;
+    if (this.#hasPrivatePrimary || prediction?.stableKeys !== undefined) return;
     // A blind put rarely conflicts. Prewrite it with DO_CONSTRAINT_CHECK instead of locking it, which saves
     // an RPC while the hot keys are locked. This check is stricter than a lock; see `replaceConstraintCheck()`.
     for (const [key, access] of keys) {
-      if (access === "write" && !locks.heldLock(key) && buffer.get(key)?.kind === "value") {
-        buffer.updateFlags(key, ["need-constraint-check"]);
-      }
+      const isBlindPut = access === "write" && !locks.isPreLocked(key) && buffer.get(key)?.kind === "value";
+      if (isBlindPut) buffer.updateFlags(key, ["need-constraint-check"]);
     }
   }
 
   /** Waits until the previous permit holders have no locks, which would be mistaken for another client's. */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
-    for (const { done } of this.#permit?.predecessors ?? []) await deadline.race(done, QUEUE_WAIT_ACTION);
+    for (const { done } of this.#state.permit?.predecessors ?? []) {
+      await deadline.race(done, QUEUE_WAIT_ACTION);
+    }
   }
-}
-
-function claimsOf(keys: ReadWriteSet["keys"], isExclusive?: (key: Uint8Array) => boolean): KeyClaim[] {
-  return Array.from(
-    keys,
-    ([key, access]) => ({ key, isWrite: access !== "read" || isExclusive?.(key) === true }),
-  );
 }
 
 /** The reservation whose callback is running in the current async context. */
@@ -319,6 +289,6 @@ const RUNNING = contextVariable<Reservation>();
 
 /** The longest wait for one pre-lock. It doubles after each stall, so that slow holders cannot starve a call. */
 const LOCK_WAIT_MS = 300;
-const MAX_LOCK_WAIT_MS = 2_400;
+const MAX_WAIT_MS = 2_400;
 /** A permit covers at most this many keys, and larger first attempts do not queue. */
 const MAX_CLAIMS = 256;

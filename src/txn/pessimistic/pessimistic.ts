@@ -11,6 +11,8 @@
 //   `AbandonedLockRequests` awaits the response and rolls the lock back (`pessimistic_rollback.ts`).
 // - Provisional: locked by a statement that may run again (`fair_locking.ts`). A retry reuses the lock.
 //   `doneFair()` makes it held; `cancelFair()`, or a run that does not request it, releases it.
+// - Pre-locked: locked for a retry, and invisible to its callback (`contention/pre_locks.ts`). A lock call
+//   requests the key as usual. `adoptPreLocks()` makes it held, and `releasePreLocks()` releases it.
 // - Held: locked until the transaction ends.
 // - Releasing: a PessimisticRollback is in flight. A new request for the key waits for it.
 //
@@ -69,6 +71,7 @@ export class PessimisticLocks {
   #requestedKeys: KeySet = new KeySet();
   readonly #mutex: Semaphore = new Semaphore(1);
   #statementLocks: StatementLocks | undefined;
+  #preLocks: KeyMap<LockedKey> | undefined;
   #primary: Uint8Array | undefined;
   #forUpdateTs = 0n;
   #isContended = false;
@@ -78,7 +81,8 @@ export class PessimisticLocks {
     this.#abandonedRequests = new AbandonedLockRequests({
       ...NO_PRETENURE,
       txn,
-      isHeld: (key) => this.#held.has(key) || this.#statementLocks?.has(key) === true,
+      isHeld: (key) =>
+        this.#held.has(key) || this.#statementLocks?.has(key) === true || this.isPreLocked(key),
       isRequested: (key) => this.#requestedKeys.has(key),
       settled: () => this.settled(),
     });
@@ -106,13 +110,23 @@ export class PessimisticLocks {
     return this.#isContended;
   }
 
+  /** The number of locks, without pre-locks. */
   get size(): number {
     return this.#held.size + (this.#statementLocks?.size ?? 0);
   }
 
   /** Whether any key may need a pessimistic rollback. */
   get mayHold(): boolean {
-    return this.size > 0 || this.#undetermined.size > 0 || this.#abandonedRequests.hasLost;
+    return this.size > 0 || this.hasPreLocks || this.#undetermined.size > 0 ||
+      this.#abandonedRequests.hasLost;
+  }
+
+  get hasPreLocks(): boolean {
+    return (this.#preLocks?.size ?? 0) > 0;
+  }
+
+  isPreLocked(key: Uint8Array): boolean {
+    return this.#preLocks?.has(key) === true;
   }
 
   /** The locks held until the transaction ends, without the running statement's provisional locks. */
@@ -156,7 +170,9 @@ export class PessimisticLocks {
     // Serialize lock calls: the first one chooses the primary.
     const permit = await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION);
     try {
-      const unlockedTargets = targets.filter(({ key }) => needsLock(this.heldLock(key), options.isShared));
+      const unlockedTargets = targets.filter(({ key }) =>
+        options.isPreLock === true ? !this.isPreLocked(key) : needsLock(this.heldLock(key), options.isShared)
+      );
       return await this.#lock(unlockedTargets, options, operation);
     } finally {
       this.#requestedKeys = new KeySet();
@@ -168,6 +184,25 @@ export class PessimisticLocks {
   async settled(): Promise<void> {
     const { clock } = this.#txn.session.settings.environment;
     (await this.#mutex.acquire(Deadline.never(clock), MUTEX_WAIT_ACTION)).release();
+  }
+
+  /** Holds the pre-locks until the transaction ends. */
+  adoptPreLocks(): void {
+    this.#hold([...this.#preLocks?.values() ?? []], false);
+    this.#preLocks = undefined;
+  }
+
+  /**
+   * Rolls back the pre-locks, except those that the running lock call has requested. The primary must be kept
+   * if the transaction may have other locks.
+   */
+  releasePreLocks({ keepsPrimary }: { readonly keepsPrimary: boolean }): void {
+    const primary = this.#primary;
+    if (primary === undefined || !this.isPreLocked(primary)) return;
+    const isKept = (key: Uint8Array): boolean =>
+      this.#requestedKeys.has(key) || (keepsPrimary && equalBytes(key, primary));
+    this.#startRollback([...this.#preLocks?.keys() ?? []].filter((key) => !isKept(key)));
+    if (!keepsPrimary) this.#forgetPrimary();
   }
 
   /** Starts a statement: locks are provisional until `doneFair()`. */
@@ -259,6 +294,8 @@ export class PessimisticLocks {
       );
     }
     const keys = targets.map(({ key }) => key);
+    // TiKV would make a shared lock wait for the transaction's own exclusive one.
+    if (options.isShared) this.#startRollback(keys.filter((key) => this.isPreLocked(key)));
     await this.#abandonedRequests.wait(keys, operation);
     this.#requestedKeys = new KeySet(keys);
     const hadPrimary = this.#primary !== undefined;
@@ -294,8 +331,7 @@ export class PessimisticLocks {
     // Ordered locking does not help in two cases. With a fixed forUpdateTs, waiting for a writer ends in a
     // write conflict anyway. A statement retry already holds the locks of its previous run.
     const isOrdered = options.isFair && !options.isShared && options.waitMs > 0 &&
-      options.forUpdateTs === undefined &&
-      (options.isPreLock === true || (this.#statementLocks?.size ?? 0) === 0) &&
+      options.forUpdateTs === undefined && (this.#statementLocks?.size ?? 0) === 0 &&
       targets.length <= MAX_ORDERED_KEYS;
     if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
     const waitUntil = this.#now() + options.waitMs;
@@ -365,11 +401,15 @@ export class PessimisticLocks {
     options: LockAttemptOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
-    this.#raiseForUpdateTs(options.forUpdateTs);
+    // TiKV never lowers the for_update_ts of a lock, and that of a fair pre-lock can be ahead of the TSO.
+    const isBehind = options.forUpdateTs < this.#forUpdateTs &&
+      targets.some(({ key }) => this.isPreLocked(key));
+    const forUpdateTs = isBehind ? this.#forUpdateTs : options.forUpdateTs;
+    this.#raiseForUpdateTs(forUpdateTs);
     const primary = this.#primary as Uint8Array;
     const locked = new KeyMap<LockedKey>();
     const isFirstLock = targets.length === 1 && this.size === 0 && this.#undetermined.size === 0 &&
-      options.isInCommit !== true;
+      !this.hasPreLocks && options.isInCommit !== true;
     const [first] = targets as [LockTarget];
     // An error response proves that a key is not locked only for a single-key request or a no-wait batch.
     const settled = targets.length === 1 || options.onBlocked !== undefined
@@ -382,6 +422,7 @@ export class PessimisticLocks {
       txn: this.#txn,
       primary,
       ...options,
+      forUpdateTs,
       isFirstLock,
       allowsConflict: options.isFair && targets.length === 1 && !options.isShared,
       onLocked: (key) => {
@@ -395,7 +436,6 @@ export class PessimisticLocks {
       },
       onAbandon: (pendingTargets, response) => {
         isResponseConclusive = false;
-        const { forUpdateTs } = options;
         this.#abandonedRequests.track({ keys: pendingTargets.map(({ key }) => key), forUpdateTs }, response);
       },
     };
@@ -419,6 +459,11 @@ export class PessimisticLocks {
 
   #record(locked: readonly LockedKey[], options: LockCallOptions): void {
     const acquired = locked.filter(({ exists }) => !options.locksOnlyIfExists || exists === true);
+    if (options.isPreLock === true) {
+      for (const lock of acquired) (this.#preLocks ??= new KeyMap()).set(lock.target.key, lock);
+      return;
+    }
+    for (const { target } of acquired) this.#preLocks?.delete(target.key);
     if (this.#statementLocks === undefined) return this.#hold(acquired, options.isShared);
     for (const lock of acquired) {
       if (this.#statementLocks.current.has(lock.target.key)) continue;
@@ -439,8 +484,9 @@ export class PessimisticLocks {
     error: unknown,
     operation: Operation,
   ): Promise<void> {
-    const keys = targets.map(({ key }) => key)
-      .filter((key) => this.#undetermined.has(key) || this.#statementLocks?.current.has(key) === true);
+    const keys = targets.map(({ key }) => key).filter((key) =>
+      this.#undetermined.has(key) || this.#statementLocks?.current.has(key) === true || this.isPreLocked(key)
+    );
     const rollback = this.#startRollback(keys);
     // After a deadlock, wait for the rollback: the other transactions in the cycle are blocked on these
     // locks.
@@ -453,17 +499,24 @@ export class PessimisticLocks {
    * rolled back again when the transaction ends.
    */
   #startRollback(keys: readonly Uint8Array[]): Promise<void> {
-    for (const key of keys) this.#statementLocks?.drop(key);
+    for (const key of keys) {
+      this.#statementLocks?.drop(key);
+      this.#preLocks?.delete(key);
+    }
     return this.#abandonedRequests.rollbacks.start({ keys, forUpdateTs: this.#forUpdateTs });
   }
 
   #takeAll(): Uint8Array[] {
-    const keys = [
-      ...new KeySet([...this.#held.keys(), ...this.#undetermined, ...this.#statementLocks?.keys() ?? []]),
+    const sets = [
+      this.#held.keys(),
+      this.#undetermined,
+      this.#statementLocks?.keys(),
+      this.#preLocks?.keys(),
     ];
+    const keys = [...new KeySet(sets.flatMap((keys) => [...keys ?? []]))];
     this.#held.clear();
     this.#undetermined.clear();
-    this.#statementLocks = undefined;
+    this.#statementLocks = this.#preLocks = undefined;
     return keys;
   }
 

@@ -39,7 +39,7 @@ export interface LockCallOptions {
   readonly isShared: boolean;
   /** Use fair locking: a single key is locked as soon as it is released, even if it has a newer version. */
   readonly isFair: boolean;
-  /** `waitMs` applies to each key, and the keys are locked in order even if provisional locks are held. */
+  /** The locks become pre-locks, and `waitMs` applies to each key. */
   readonly isPreLock?: boolean | undefined;
   /** The commit has begun, so other transactions may be waiting for its prewrite locks. */
   readonly isInCommit?: boolean | undefined;
@@ -87,7 +87,7 @@ export interface LockedKey {
 }
 
 /** The state that all requests of one lock call share. */
-export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners"> {
+export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners" | "isPreLock"> {
   readonly txn: TxnContext;
   readonly primary: Uint8Array;
   readonly forUpdateTs: bigint;
@@ -191,6 +191,8 @@ interface Blockers {
   readonly startTs: Set<bigint>;
   /** The most recent blocking lock. */
   blocker: LockInfo | undefined;
+  /** The remaining TTL of that lock. TiKV does not wake a waiter when a lock expires. */
+  ttlMs?: number | undefined;
   readonly watch: LockWaitHandle;
 }
 
@@ -239,7 +241,7 @@ async function lockUntilDone(
   const sender = idempotentSender(session.routing.sender);
   for (;;) {
     operation.deadline.throwIfExpired("lock keys");
-    const body = lockBody(call, batch, waitMsOf(call, operation));
+    const body = lockBody(call, batch, waitMsOf(call, blockers, operation));
     const options = { context, isRetry: batch.isRetry, lateHandler };
     const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
     const attempts = operation.attempts;
@@ -361,6 +363,7 @@ async function handleKeyErrors(
     operation,
   );
   if (remainingTtlMs === 0 && call.owners !== undefined) call.owners.hasResolved = true;
+  blockers.ttlMs = remainingTtlMs || undefined;
   if (remainingTtlMs === 0) return;
   const [blocker] = locks;
   if (blocker === undefined) {
@@ -368,6 +371,7 @@ async function handleKeyErrors(
   }
   if (waitUntil === undefined) throw lockWaitError(txn, blocker, "lock waiting is disabled");
   if (clock.now() >= waitUntil) throw lockWaitError(txn, blocker, "lock wait timed out");
+  if (call.isPreLock !== true) txn.onLockWait?.();
   // Back off only if TiKV did not wait. Otherwise rejoin its queue immediately, to keep the position.
   if (remainingTtlMs === undefined && clock.now() - sentAt < ACTIVE_LOCK_BACKOFF_MS) {
     await operation.backoffs.wait("txnLockFast", lockWaitError(txn, blocker, "the holder is still active"), {
@@ -378,10 +382,18 @@ async function handleKeyErrors(
 }
 
 /** Returns the request's `wait_timeout`; negative for no-wait. */
-function waitMsOf({ txn, waitUntil }: LockCall, { deadline }: Operation): bigint {
+function waitMsOf(
+  { txn, waitUntil }: LockCall,
+  { ttlMs = Infinity }: Blockers,
+  { deadline }: Operation,
+): bigint {
   const { clock } = txn.session.settings.environment;
   if (waitUntil === undefined) return -1n;
-  const maxWaitMs = Math.min(waitUntil - clock.now(), MAX_STORE_WAIT_MS);
+  const maxWaitMs = Math.min(
+    waitUntil - clock.now(),
+    MAX_STORE_WAIT_MS,
+    Math.max(ttlMs, ACTIVE_LOCK_BACKOFF_MS),
+  );
   const availableMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
   // Leave time before the deadline to receive the lock's owner and retry once.
   const waitMs = Math.ceil(clampBackoffMs(maxWaitMs, availableMs) ?? availableMs);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../../async/operation/operation.ts";
+import type { KeySet } from "../../bytes/key_map.ts";
 import type { Timestamp } from "../../types.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitPath } from "../commit/commit_state.ts";
@@ -43,6 +44,8 @@ export interface AttemptHooks {
    * must fail on a lock instead of waiting.
    */
   beforeCommit(data: TransactionData, operation: Operation): Promise<boolean>;
+  /** The keys that the callback locked with a limit on the wait. A retry must not wait for them either. */
+  timedKeys: KeySet | undefined;
   /** Called on rollback, before the writes and the read set are discarded. */
   onRollback(data: TransactionData, cause: unknown): void;
   onBackground(task: BackgroundTask): void;

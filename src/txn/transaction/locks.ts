@@ -8,7 +8,6 @@ import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { needsLock } from "../pessimistic/pessimistic.ts";
-import { lockConflictError } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionData } from "./data.ts";
@@ -72,7 +71,7 @@ async function lockPessimistic(
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
   const { keys, waitMs, isShared, resultKind, onlyIfExists } = request;
-  const { buffer, locks, reads } = data;
+  const { buffer, locks, reads, hooks } = data;
   const { statement, log } = reads;
   const validationMode = validationModeOf(request);
   const targets: LockTarget[] = [];
@@ -89,10 +88,12 @@ async function lockPessimistic(
   // Missing keys stay unlocked, so fetch the statement's read timestamp first. If such a key is inserted
   // later, locking it then reports a conflict.
   if (onlyIfExists) await statement?.source(operation);
-  const maxWaitMs = waitMs === Infinity ? data.settings.maxLockWaitMs : undefined;
+  if (waitMs !== Infinity && hooks !== undefined) {
+    for (const key of keys) (hooks.timedKeys ??= new KeySet()).add(key);
+  }
   const options = {
     forUpdateTs: statement?.readTs,
-    waitMs: maxWaitMs ?? waitMs,
+    waitMs,
     isShared,
     returnsValues: values,
     // Always request existence: a later insert needs it, and a held lock is not requested again.
@@ -105,9 +106,6 @@ async function lockPessimistic(
     locked = await locks.lock(targets, options, operation);
   } catch (error) {
     if (!operation.deadline.isAbortReason(error)) statement?.onLockFailure(error, targets);
-    if (maxWaitMs !== undefined && error instanceof LockWaitTimeoutError) {
-      throw lockConflictError(data.txn, { key: error.key, lockVersion: error.lockTs });
-    }
     // Record the read: the caller may catch the error and rely on the key's existence.
     if (error instanceof KeyExistsError) {
       log?.addKey({ key: error.key, exists: true, value: undefined, ts: 0n });

@@ -272,8 +272,6 @@ export interface TxnSettings extends ValidatedBeginOptions {
   readonly assertionLevel: AssertionLevel;
   /** Fail the prewrite instead of waiting for a lock; see {@linkcode CommitterOptions.abortOnLockWait}. */
   readonly abortOnLockWait?: boolean | undefined;
-  /** Turns a longer wait of a locking call without `waitMs` into a write conflict. */
-  readonly maxLockWaitMs?: number | undefined;
   readonly rangeLockRole?: RangeLockRole | undefined;
   readonly context: ContextFields | undefined;
   /** Context fields of write requests, which add `diskFullOpt` and `txnSource`. */

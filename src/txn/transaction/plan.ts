@@ -26,7 +26,7 @@ import {
   pessimisticActionOf,
   sizeOfMutation,
 } from "../commit/commit_state.ts";
-import { adoptLocks, confirmLockValues } from "../contention/pre_locks.ts";
+import { adoptPreLocks } from "../contention/pre_locks.ts";
 import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";
 import type { TransactionData } from "./data.ts";
@@ -77,7 +77,11 @@ export async function planCommit(
   }
   const excludedKeys = applyFilter(data);
   if (!isPessimistic && data.buffer.keyCount === 0) return undefined;
-  if (!adoptLocks(data) && data.reads.lockValues.length > 0) await confirmLockValues(data, operation);
+  // Wait for the other keys first, while the pre-locks can still be released.
+  if (data.locks.hasPreLocks && isContended !== true) {
+    await lockUnlockedKeys(data, { excludedKeys, operation });
+  }
+  if (data.locks.hasPreLocks || data.reads.lockValues.length > 0) await adoptPreLocks(data, operation);
   const lockedAtCommit = data.locksWrites
     ? await lockUnlockedKeys(data, { excludedKeys, operation, isContended })
     : undefined;
@@ -208,11 +212,14 @@ async function lockUnlockedKeys(
     const needsLock = mutationOpOf(bufferedKey) !== undefined || (shouldNotExist && !bufferedKey.isFiltered);
     // A lazy insert that is also flagged as locked is prewritten with DO_PESSIMISTIC_CHECK, which skips the
     // existence check. It therefore needs a lock request.
-    const isLazy = !reads.isHistorical && pessimisticActionOf(bufferedKey) === "constraint";
+    const isLazy = !reads.isHistorical && !locks.hasPreLocks &&
+      pessimisticActionOf(bufferedKey) === "constraint";
     const heldLock = locks.heldLock(key);
-    if (heldLock === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
-    // An optimistic insert reports an existing key at commit, even if the key is pre-locked.
-    if (!settings.isPessimistic && shouldNotExist && !bufferedKey.isFiltered && heldLock?.exists === true) {
+    if (heldLock === undefined && needsLock && !isLazy && !locks.isPreLocked(key)) {
+      targets.push({ key, shouldNotExist });
+    }
+    // An insert reports an existing key at commit, even if the key is pre-locked.
+    if (shouldNotExist && !bufferedKey.isFiltered && heldLock?.exists === true) {
       const value = entry.write.kind === "value" ? entry.write.value : undefined;
       throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key, value });
     }

@@ -49,7 +49,7 @@ export class TransactionReads {
    */
   lastScan: { readonly range: KeyRange; readonly limit: number } | undefined;
   /** The responses to pre-locks that are not confirmed yet; see `contention/pre_locks.ts`. */
-  lockValues: readonly LockedKey[] = NO_LOCKS;
+  lockValues: readonly LockValue[] = NO_LOCKS;
   readonly #options: TransactionReadsOptions;
   #snapshot: SnapshotSource;
   #ts: Timestamp;
@@ -97,14 +97,15 @@ export class TransactionReads {
   }
 
   /** Advances the read timestamp after pre-locks, and caches their values for `readKeys`. */
-  setTs(ts: Timestamp, lockValues: readonly LockedKey[], readKeys: KeySet): void {
+  setTs(ts: Timestamp, locked: readonly LockedKey[], readKeys: KeySet): void {
     this.#ts = ts;
     this.#snapshot = this.at(ts);
-    this.lockValues = lockValues;
-    for (const { target, exists, value } of lockValues) {
-      if (!readKeys.has(target.key) || (exists !== false && value === undefined)) continue;
-      this.#snapshot.cache?.set(target.key, value && { value, commitTs: 0n });
-    }
+    this.lockValues = locked.map((lock) => {
+      const { target: { key }, exists, value } = lock;
+      const isCached = readKeys.has(key) && (exists === false || value !== undefined);
+      if (isCached) this.#snapshot.cache?.set(key, value && { value, commitTs: 0n });
+      return { ...lock, isCached };
+    });
   }
 
   /** Returns the running statement's snapshot, or else the transaction's. */
@@ -190,7 +191,12 @@ export class TransactionReads {
   }
 }
 
-const NO_LOCKS: readonly LockedKey[] = [];
+interface LockValue extends LockedKey {
+  /** Whether the snapshot serves reads from it. */
+  readonly isCached: boolean;
+}
+
+const NO_LOCKS: readonly LockValue[] = [];
 
 function toKeyRead(
   key: Uint8Array,

@@ -24,17 +24,21 @@ const NINE_READS = "read! ".repeat(9).trim();
 for (
   const [description, keys, expected, options] of [
     ["nothing without other clients", "update write read", ""],
-    ["its updates if it is forced", "update write read", "update", { isForced: true }],
+    ["its updates and then its writes if it is forced", "write update read", "update write", {
+      isForced: true,
+    }],
+    ["unstable writes too if it is forced", "write- write+ update- read-", "write+ update- write-", {
+      isForced: true,
+    }],
     ["all updates if one key is contended", "update! update write read", "update! update"],
     ["its updates if only a read is contended", "update read!", "update"],
     ["a blind write only if that key is contended", "write! write", "write!"],
     ["all reads if many are contended", `${NINE_READS} read write`, `${NINE_READS} read`],
     ["the stable keys after two failures", "update+ write+ read+ update!- write-", "update+ write+ read+"],
-    ["no reads near maxKeys", "write+ read+", "write+", { maxKeys: 3 }],
   ] as const
 ) {
   test(`a retry pre-locks ${description}`, () => {
-    const chosen = chooseLocks(keys.split(" ").map(factsOf), { isForced: false, maxKeys: 100, ...options });
+    const chosen = chooseLocks(keys.split(" ").map(factsOf), { isForced: false, ...options }).flat();
     assert.equal(chosen.map(({ key }) => key).join(" "), expected);
   });
 }
@@ -52,7 +56,7 @@ for (
     ["permitted", "canRetry", "wait"],
     ["permitted", "canLock", "wait"],
     ["locked", "canRetry canLock mustQueue", "fail-on-lock"],
-    ["locked", "canLock", "fail-on-lock"],
+    ["locked", "canLock", "wait"],
     ["released", "canRetry canLock", "fail-on-lock"],
     ["released", "canLock", "wait"],
   ] as const

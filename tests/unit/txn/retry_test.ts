@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { Operation } from "../../../src/async/operation/operation.ts";
-import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
+import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import {
   DeadlockError,
   type ErrorKind,
@@ -64,7 +64,6 @@ function setUp(
       return clock.run(runTransaction(body, {
         maxAttempts: 10,
         pessimisticAfter: Infinity,
-        isPessimistic: false,
         closing: new AbortController().signal,
         onRetry: (error, attempt, waitMs) => {
           assert.ok(waitMs >= 0 && waitMs <= 1_000);
@@ -101,7 +100,7 @@ test("each attempt begins a new transaction after the failed one is abandoned", 
   });
   assert.equal(value, "done in 3");
   assert.deepEqual(attempts, [1, 2, 3]);
-  assert.deepEqual(plans.map(({ isPessimistic }) => isPessimistic), [false, false, false]);
+  assert.deepEqual(plans.map(({ isEscalated }) => isEscalated), [false, false, false]);
   assert.deepEqual(retries, ["write-conflict after 1", "write-conflict after 2"]);
   assert.deepEqual(steps, [...["prepare 1", "abandon 1", "prepare 2", "abandon 2", "prepare 3", "finish 3"]]);
 });
@@ -217,7 +216,7 @@ test("the backoff between attempts grows and has jitter", async () => {
   assert.ok(Math.max(...waits.slice(10)) > 500);
 });
 
-test("after pessimisticAfter conflicts, attempts are pessimistic and receive the conflicting keys in conflictKeys", async () => {
+test("after pessimisticAfter conflicts, attempts are escalated", async () => {
   const { run, plans } = setUp();
   const errors = [
     conflict("a"),
@@ -235,23 +234,7 @@ test("after pessimisticAfter conflicts, attempts are pessimistic and receive the
     const error = errors[attempt - 1];
     if (error !== undefined) throw error;
   }, { pessimisticAfter: 2 });
-  assert.deepEqual(
-    plans.map((
-      { isPessimistic, conflictKeys },
-    ) => [isPessimistic, conflictKeys.map((key) => utf8Decode(key))]),
-    [[false, []], [false, []], [false, []], [true, ["a", "b", "c"]], [true, ["a", "b", "c"]]],
-  );
-});
-
-test("an explicitly pessimistic transaction does not pre-lock conflicting keys on retry", async () => {
-  const { run, plans } = setUp();
-  await run((attempt) => {
-    if (attempt === 1) throw conflict("a");
-  }, { isPessimistic: true });
-  assert.deepEqual(plans.map(({ isPessimistic, conflictKeys }) => [isPessimistic, conflictKeys.length]), [
-    [true, 0],
-    [true, 0],
-  ]);
+  assert.deepEqual(plans.map(({ isEscalated }) => isEscalated), [false, false, false, true, true]);
 });
 
 test("an undetermined commit is never retried, even if its cause is retryable", async () => {

@@ -85,6 +85,11 @@ test("appends under snapshot isolation are served in arrival order with one call
   assert.ok(p99Of(result) <= 3_000 * 8 / serialRate, `p99 ${p99Of(result)} ms`);
 });
 
+test("a callback that picks new keys in each attempt commits within the default attempts", async () => {
+  const next = SERIALIZABLE["read 4, write 1, new keys per attempt"];
+  assert.equal((await runVirtual(next, { ...LOAD, callers: 64, calls: 640, clients: 8 })).failures, 0);
+});
+
 test("the TPC-C-style mix from eight clients needs at most two attempts per call on a slow cluster", async () => {
   const next = (pick: Pick) => VARIANTS.default(PLANS.tpcc(pick));
   const result = await runVirtual(next, { ...LOAD, callers: 64, calls: 192, clients: 8, requestMs: 80 });
@@ -372,7 +377,7 @@ test("the next queued attempt reads through the previous transaction's locks, an
   assert.ok(fixture.calls.every(({ method }) => method !== "KvPessimisticLock"));
 });
 
-test("a pessimistic retry does not pre-lock its read set if that would exceed maxKeys", async () => {
+test("a pessimistic retry may pre-lock a read set that exceeds maxKeys", async () => {
   await using fixture = await startClientFixture();
   const otherTxn = await fixture.open();
   let runs = 0;

@@ -5,18 +5,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CODECS, type Counters } from "../../../../bench/workloads/contention_workloads.ts";
-import type { Client, TransactionOptions } from "../../../../mod.ts";
+import type { TransactionOptions } from "../../../../mod.ts";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import type { PessimisticLockBody } from "../../../../src/rpc/commands/bodies.ts";
 import { type ClientFixture, startClientFixture } from "../client_fixture.ts";
-
-function run<T>(
-  client: Client,
-  body: (txn: Counters) => Promise<T> | T,
-  options?: TransactionOptions,
-): Promise<T> {
-  return client.transaction((txn) => body(txn.sub("", CODECS)), options);
-}
+import { run } from "./retry_fixture.ts";
 
 async function transfer(txn: Counters): Promise<void> {
   await txn.increment("a", -1n);
@@ -33,13 +26,12 @@ const ENDINGS: Record<string, [Ending, unknown, TransactionOptions?]> = {
   "a write to another key": [(txn, sum) => (txn.put("copy", sum), sum), 0n],
   "a failed insert": [(txn, sum) => (txn.insert(`sum/${sum}`, 1n), sum), 0n],
   "a write after the lease": [(txn, sum, { sleep }) => sleep(1_500).then(() => (txn.put("a", sum), sum)), 0n],
+  "a write after lock()": [(txn, sum) => txn.lock(["a", "z"]).then(() => (txn.put("copy", sum), sum)), 0n],
   "a write near maxKeys": [(txn, sum) => (txn.put("copy", sum), sum), 0n, { maxKeys: 2 }],
 };
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (const [name, [end, expected, options]] of Object.entries(ENDINGS)) {
-    // A pessimistic transaction counts its pre-locks.
-    if (mode === "pessimistic" && options !== undefined) continue;
     test(`${name} does not rest on the value of a lost pre-lock (${mode})`, async () => {
       await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
       const { client: other, cluster } = fixture;
@@ -52,6 +44,8 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
             : [];
           if (isArmed && mutation !== undefined && utf8Decode(mutation.key) === "z") {
             isArmed = false;
+            // The request for "a" can be concurrent.
+            await fixture.sleep(1);
             cluster.losePessimisticLocks("a");
             await run(other, transfer);
           }

@@ -3,60 +3,19 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { rateOf, runVirtual, STORE_METHODS } from "../../../../bench/workloads/contention_run.ts";
+import { rateOf, runVirtual } from "../../../../bench/workloads/contention_run.ts";
 import {
-  CODECS,
   type Counters,
   type Pick,
   PLANS,
   VARIANTS,
 } from "../../../../bench/workloads/contention_workloads.ts";
-import type { Client, ConnectOptions, TransactionOptions } from "../../../../mod.ts";
+import type { TransactionOptions } from "../../../../mod.ts";
+import { utf8Decode } from "../../../../src/bytes/utf8.ts";
+import type { PessimisticLockBody } from "../../../../src/rpc/commands/bodies.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
-import { type ClientFixture, startClientFixture } from "../client_fixture.ts";
-
-async function start(options: ConnectOptions = {}): Promise<ClientFixture> {
-  const fixture = await startClientFixture(options, { splitKeys: ["h"] });
-  fixture.cluster.faults.add({ method: STORE_METHODS }, fault.delay(2));
-  return fixture;
-}
-
-function run<T>(
-  client: Client,
-  body: (txn: Counters) => Promise<T> | T,
-  options?: TransactionOptions,
-): Promise<T> {
-  return client.transaction((txn) => body(txn.sub("", CODECS)), options);
-}
-
-function times<T>(count: number, work: (index: number) => Promise<T>): Promise<T[]> {
-  return Promise.all(Array.from({ length: count }, (_, index) => work(index)));
-}
-
-async function openClients(fixture: ClientFixture, count: number): Promise<(index: number) => Client> {
-  const clients = [fixture.client];
-  while (clients.length < count) clients.push(await fixture.open());
-  return (index) => clients[index % count] as Client;
-}
-
-/** Repeats `call` in several callers until `work` ends, and returns the latency of the slowest call. */
-async function slowestDuring(
-  { clock, run, sleep }: ClientFixture,
-  { callers, call }: { readonly callers: number; readonly call: (caller: number) => Promise<unknown> },
-  work: () => Promise<unknown>,
-): Promise<number> {
-  let [isDone, slowestMs] = [false, 0];
-  const load = times(callers, async (caller) => {
-    while (!isDone) {
-      const startedAt = clock.now();
-      await call(caller);
-      slowestMs = Math.max(slowestMs, clock.now() - startedAt);
-    }
-  });
-  await run(Promise.all([load, sleep(100).then(work).finally(() => isDone = true)]));
-  return slowestMs;
-}
+import { openClients, run, slowestDuring, start, times } from "./retry_fixture.ts";
 
 for (const clients of [1, 4, 16]) {
   test(`16 callers on ${clients} clients that check a stock and then update it sell exactly the stock`, async () => {
@@ -288,7 +247,9 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
         observe: (event) => void (isRetry ||= event.type === "retry" && event.operation === "transaction"),
         interceptors: [async (call, next) => {
           if (isCrashed) await never;
-          isCrashed = isRetry && call.method === method;
+          const { mutations = [] } = call.request as Partial<PessimisticLockBody>;
+          isCrashed = isRetry && call.method === method &&
+            mutations.some(({ key }) => utf8Decode(key) === "hot");
           // The lock request is delivered, and the prewrite is not.
           if (isCrashed && method === "KvPessimisticLock") await next(call);
           return await (isCrashed ? never : next(call));
@@ -303,7 +264,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
         await fixture.sleep(6_000);
       });
       assert.ok(isCrashed);
-      assert.ok(slowestMs > 2_000 && slowestMs < 3_500, `${slowestMs} ms`);
+      assert.ok(slowestMs > 2_000 && slowestMs < 3_200, `${slowestMs} ms`);
     });
   }
 }
