@@ -120,10 +120,19 @@ export async function collectGarbage(
     // PD does not validate the target, and a future safe point would invalidate new transactions.
     if (typeof gcTarget === "bigint") await clock.assertPast(gcTarget, operation, ACTION_TEXT);
     const state = await callPd((call) => calls.stateForGcRun(scope, call));
-    const target = typeof gcTarget === "bigint" ? gcTarget : maxTimestamp(
-      subtractMs(await session.oracle.timestamp(operation), gcTarget.keepMs),
-      state.txnSafePoint,
-    );
+    let target = gcTarget as Timestamp, clockBlocker: string | undefined;
+    if (typeof gcTarget !== "bigint") {
+      let nowMs = physicalMsOf(await session.oracle.timestamp(operation));
+      const leadMs = nowMs - deadline.clock.wallNow();
+      // After a forward jump of PD's clock, recent history would look old.
+      if (gcTarget.keepMs > 0 && leadMs > MAX_CLOCK_LEAD_MS) {
+        nowMs -= leadMs;
+        clockBlocker = `the local clock, which is ${Math.round(leadMs / 1_000)} s behind PD's`;
+        session.settings.observe({ type: "warning", message: `GC is limited by ${clockBlocker}` });
+      }
+      const keptTs = timestampOf(BigInt(Math.max(1, Math.floor(nowMs - gcTarget.keepMs))), 0n);
+      target = maxTimestamp(keptTs, state.txnSafePoint);
+    }
     assertMonotonic(target, state.txnSafePoint);
     await callPd((call) => barriers.flush(call.operation));
     const clusterState = await callPd((call) => calls.statesOrEmpty(call));
@@ -135,7 +144,7 @@ export async function collectGarbage(
     const limit = capAtKeyspaceBarriers(target, state.keyspaceId === undefined ? clusterState.states : []);
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
     const advanceScope = { ...scope, allowsStaleTarget: typeof gcTarget !== "bigint" || limit.ts < target };
-    const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
+    const { now: safePoint, blocker = limit.blocker ?? clockBlocker } = await callPd((call) =>
       calls.advanceTxnSafePoint(limit.ts, advanceScope, call)
     );
     let locks = 0, regions = 0;
@@ -205,10 +214,6 @@ function checkGcTarget(gcTarget: Timestamp | GcRetention): void {
     );
   }
   RETENTION_SCHEMA.read("the safe point", gcTarget);
-}
-
-function subtractMs(currentTs: Timestamp, ms: number): Timestamp {
-  return timestampOf(BigInt(Math.max(1, Math.floor(physicalMsOf(currentTs) - ms))), 0n);
 }
 
 function maxTimestamp(a: Timestamp, b: Timestamp): Timestamp {
@@ -286,6 +291,7 @@ const UNIFIED_GC_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y
  * since more may expire during the run.
  */
 const MAX_EXPIRED_BARRIERS = 32;
+const MAX_CLOCK_LEAD_MS = 60_000;
 const DELETE_CONCURRENCY = 16;
 
 const ACTION_TEXT = "collect garbage up to";

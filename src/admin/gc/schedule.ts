@@ -67,7 +67,11 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
       delayMs = Math.max(0, everyMs - (clock.now() - startedAt)) + jitterMs;
       if (result.blocker !== undefined) {
         const time = new Date(physicalMsOf(result.safePoint)).toISOString();
-        schedule.warn(`Scheduled GC is blocked at ${time} by a GC barrier: ${result.blocker}`);
+        schedule.warn(
+          `Scheduled GC is blocked at ${time} by ${
+            result.blocker.startsWith("the local") ? "" : "a GC barrier: "
+          }${result.blocker}`,
+        );
       }
       await schedule.onCollected?.(result);
     } catch (cause) {

@@ -416,3 +416,12 @@ test("[KS-014] [PD-072] gc() in a keyspace with keyspace-level GC does not affec
   );
   await liveTxn.rollback();
 });
+
+test("gc({ keepMs }) keeps recent history after PD's clock jumps forward", () =>
+  withCluster(async (client, cluster) => {
+    const ts = await client.pd.timestamp();
+    cluster.jumpTso(7_200_000);
+    const { safePoint, blocker } = await client.gc({ keepMs: 3_600_000 }, NO_WAIT);
+    assert.ok(safePoint < ts);
+    assert.match(blocker ?? "", /local clock/);
+  }));
