@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { onAborted } from "../async/sync/abort.ts";
+import { Canceler } from "../async/sync/canceler.ts";
 import type { Timer } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
@@ -107,7 +108,7 @@ class HeartbeatLoop {
   readonly #onRenewed: HeartbeatOptions["onRenewed"];
   readonly #txn: TxnContext;
   readonly #onLost: (reason: TxnAbortedError) => void;
-  readonly #controller = new AbortController();
+  readonly #controller = new Canceler();
   #removeCloseListener: (() => void) | undefined;
   #timer: Timer | undefined;
   #renewedAt: number;

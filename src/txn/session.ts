@@ -15,6 +15,8 @@ export interface Oracle {
   timestamp(operation: Operation): Promise<Timestamp>;
   /** The largest timestamp returned so far; it may be stale. */
   readonly latest?: Timestamp | undefined;
+  /** Waits until PD has reached a timestamp, which may come from a fair lock. */
+  waitUntilIssued?(ts: Timestamp, operation: Operation): void | Promise<void>;
 }
 
 export interface RegionSplitter {

@@ -8,7 +8,7 @@ export type ReservationState = "unreserved" | "permitted" | "locked" | "released
 /** What is known about a key of the last failed attempt. */
 export interface KeyFacts {
   readonly access: Access;
-  /** Whether the attempt before it accessed the key too; undefined if there was none. */
+  /** Whether it is one of the prediction's stable keys; undefined after the first attempt. */
   readonly isStable: boolean | undefined;
   /** Whether other clients are known to contend for the key. */
   readonly isRemote: boolean;

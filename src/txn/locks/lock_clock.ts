@@ -74,7 +74,7 @@ export class LockClock implements Oracle {
 
   async #pollPd(ts: Timestamp, operation: Operation): Promise<void> {
     while (await this.timestamp(operation) < ts) {
-      const cause = new TikvError("timeout", "Cannot read: the TSO is behind a version that was locked");
+      const cause = new TikvError("timeout", "The TSO is behind a version that was locked");
       await operation.backoffs.wait("commitTSLag", cause);
     }
   }

@@ -36,6 +36,7 @@ import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { contains } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
+import type { Timestamp } from "../../types.ts";
 import type { TxnContext } from "../context.ts";
 import { StatementLocks } from "./fair_locking.ts";
 import type { Heartbeat } from "../heartbeat.ts";
@@ -68,7 +69,7 @@ export class PessimisticLocks {
   readonly #undetermined = new KeySet();
   readonly #abandonedRequests: AbandonedLockRequests;
   /** The keys of the running lock call. */
-  #requestedKeys: KeySet = new KeySet();
+  #requestedKeys: KeySet | undefined;
   readonly #mutex: Semaphore = new Semaphore(1);
   #statementLocks: StatementLocks | undefined;
   #preLocks: KeyMap<LockedKey> | undefined;
@@ -83,7 +84,7 @@ export class PessimisticLocks {
       txn,
       isHeld: (key) =>
         this.#held.has(key) || this.#statementLocks?.has(key) === true || this.isPreLocked(key),
-      isRequested: (key) => this.#requestedKeys.has(key),
+      isRequested: (key) => this.#requestedKeys?.has(key) === true,
       settled: () => this.settled(),
     });
     this.#heartbeat = heartbeat;
@@ -175,7 +176,7 @@ export class PessimisticLocks {
       );
       return await this.#lock(unlockedTargets, options, operation);
     } finally {
-      this.#requestedKeys = new KeySet();
+      this.#requestedKeys = undefined;
       permit.release();
     }
   }
@@ -200,7 +201,7 @@ export class PessimisticLocks {
     const primary = this.#primary;
     if (primary === undefined || !this.isPreLocked(primary)) return;
     const isKept = (key: Uint8Array): boolean =>
-      this.#requestedKeys.has(key) || (keepsPrimary && equalBytes(key, primary));
+      this.#requestedKeys?.has(key) || (keepsPrimary && equalBytes(key, primary));
     this.#startRollback([...this.#preLocks?.keys() ?? []].filter((key) => !isKept(key)));
     if (!keepsPrimary) this.#forgetPrimary();
   }
@@ -405,6 +406,8 @@ export class PessimisticLocks {
     const isBehind = options.forUpdateTs < this.#forUpdateTs &&
       targets.some(({ key }) => this.isPreLocked(key));
     const forUpdateTs = isBehind ? this.#forUpdateTs : options.forUpdateTs;
+    const issued = this.#txn.session.oracle.waitUntilIssued?.(forUpdateTs as Timestamp, operation);
+    if (issued !== undefined) await issued;
     this.#raiseForUpdateTs(forUpdateTs);
     const primary = this.#primary as Uint8Array;
     const locked = new KeyMap<LockedKey>();
@@ -443,7 +446,7 @@ export class PessimisticLocks {
     try {
       await sendLocks(call, targets, child);
     } catch (error) {
-      if (isResponseConclusive && this.#requestedKeys.size === 1) this.#undetermined.delete(first.key);
+      if (isResponseConclusive && this.#requestedKeys?.size === 1) this.#undetermined.delete(first.key);
       throw error;
     } finally {
       operation.join(child);

@@ -24,6 +24,7 @@ export function instrumentSession(session: TxnSession, details: TransactionDetai
       },
       timestamp: (operation) =>
         measureStep({ details, session }, { step: "timestamp" }, () => oracle.timestamp(operation)),
+      waitUntilIssued: (ts, operation) => oracle.waitUntilIssued?.(ts, operation),
     },
   };
 }

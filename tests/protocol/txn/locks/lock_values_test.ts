@@ -124,6 +124,31 @@ for (const [name, read] of Object.entries(READS)) {
   }
 }
 
+test("a pessimistic retry locks and commits a pre-locked key whose version is ahead of the TSO", async () => {
+  await using fixture = await startClientFixture({}, { tsoStepMs: 1_000 });
+  let attempts = 0;
+  await behindCausalCommits(fixture, (release) =>
+    run(fixture.client, async (txn) => {
+      attempts++;
+      await txn.increment("hot");
+      release();
+    }, { onLock: "conflict", pessimisticAfter: 1, fairLocking: true, causalConsistency: true }));
+  assert.deepEqual([attempts, await fixture.run(run(fixture.client, (txn) => txn.increment("hot")))], [
+    2,
+    11n,
+  ]);
+});
+
+test("a retry's commit locks a new key although its snapshot is ahead of the TSO", async () => {
+  await using fixture = await startClientFixture({}, { tsoStepMs: 1_000 });
+  await behindCausalCommits(fixture, (release) =>
+    run(fixture.client, async (txn) => {
+      txn.delete(`order/${await txn.increment("hot")}`);
+      release();
+    }, { onLock: "conflict" }));
+  assert.equal(await fixture.run(run(fixture.client, (txn) => txn.increment("hot"))), 11n);
+});
+
 test("an insert does not fail because a lost pre-lock found the key", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client: other, cluster } = fixture;

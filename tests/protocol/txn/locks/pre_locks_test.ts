@@ -139,6 +139,11 @@ for (
     ["insert() fails only at commit", (txn) => txn.insert("count", 1n), "key-exists"],
     ["a deleted insert fails", (txn) => (txn.insert("count", 1n), txn.delete("count")), "key-exists"],
     ["lock() after insert() fails", (txn) => (txn.insert("count", 1n), txn.lock(["count"])), "key-exists"],
+    [
+      "a shared lock succeeds",
+      (txn) => txn.lock(["a"]).then(() => txn.lock(["count"], { shared: true })),
+      undefined,
+    ],
     ["a statement locks it", (txn) => txn.statement(() => txn.increment("count"), { current: true }), 2n],
     [
       "a failed statement unlocks it",

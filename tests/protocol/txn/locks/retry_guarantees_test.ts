@@ -269,6 +269,20 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   }
 }
 
+test("a lock wait ends when the blocking lock expires, not after a whole wait in TiKV", async () => {
+  await using fixture = await start();
+  const victim = await fixture.open({
+    interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
+  });
+  const options = { mode: "pessimistic", timeoutMs: 60_000 } as const;
+  const startedAt = fixture.clock.now();
+  await fixture.run(victim.begin(options).then((txn) => txn.lock(["hot"])));
+  await fixture.run(fixture.sleep(15_700));
+  await fixture.run(run(fixture.client, (txn) => txn.increment("hot"), options));
+  const elapsedMs = fixture.clock.now() - startedAt;
+  assert.ok(elapsedMs >= 18_000 && elapsedMs < 18_200, `${elapsedMs} ms`);
+});
+
 for (const commit of ["1pc", "async", "2pc"] as const) {
   test(`an abort at any time frees the keys at once (${commit})`, async () => {
     await using fixture = await start();
