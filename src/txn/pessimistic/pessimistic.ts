@@ -64,7 +64,8 @@ export class PessimisticLocks {
   readonly #txn: TxnContext;
   readonly #heartbeat: Heartbeat;
   readonly #onHeld: (key: Uint8Array, lock: HeldLock) => void;
-  readonly #held = new HeldLocks();
+  readonly #held = new KeyMap<HeldLock>();
+  #hasSharedLock = false;
   /** Keys that may be locked: a request was sent, and no response has confirmed or ruled out the lock. */
   readonly #undetermined = new KeySet();
   readonly #abandonedRequests: AbandonedLockRequests;
@@ -132,7 +133,7 @@ export class PessimisticLocks {
 
   /** The locks held until the transaction ends, without the running statement's provisional locks. */
   get held(): ReadonlyKeyMap<HeldLock> {
-    return this.#held.all;
+    return this.#held;
   }
 
   /** Returns the lock on a key, including a provisional lock of the current statement run. */
@@ -152,7 +153,7 @@ export class PessimisticLocks {
 
   /** Rejects a write to a key that is locked in share mode. */
   assertExclusive(key: Uint8Array): void {
-    if (!this.#held.isShared(key)) return;
+    if (!this.#hasSharedLock || this.#held.get(key)?.isShared !== true) return;
     throw new TikvError(
       "misuse",
       `Cannot write key ${this.#formatKey(key)}: the transaction has locked it in share mode`,
@@ -475,10 +476,12 @@ export class PessimisticLocks {
   }
 
   #hold(locks: readonly LockedKey[], isShared: boolean): void {
-    this.#held.add(locks, isShared);
+    this.#hasSharedLock ||= isShared;
+    // Record all locks first, because `onHeld` can throw.
     for (const { target, exists, forUpdateTs } of locks) {
-      this.#onHeld(target.key, { exists, isShared, forUpdateTs });
+      this.#held.set(target.key, { exists, isShared, forUpdateTs });
     }
+    for (const { target: { key } } of locks) this.#onHeld(key, this.#held.get(key) as HeldLock);
   }
 
   /** Rolls back the locks of a failed call. */
@@ -556,47 +559,6 @@ export interface HeldLock {
    * abandoned request acquired it.
    */
   readonly forUpdateTs: bigint;
-}
-
-/** The locks that are held until the transaction ends, as opposed to a statement's provisional locks. */
-export class HeldLocks {
-  readonly #held = new KeyMap<HeldLock>();
-  #sharedCount = 0;
-
-  get size(): number {
-    return this.#held.size;
-  }
-
-  get all(): ReadonlyKeyMap<HeldLock> {
-    return this.#held;
-  }
-
-  get(key: Uint8Array): HeldLock | undefined {
-    return this.#held.get(key);
-  }
-
-  has(key: Uint8Array): boolean {
-    return this.#held.has(key);
-  }
-
-  keys(): Iterable<Uint8Array> {
-    return this.#held.keys();
-  }
-
-  isShared(key: Uint8Array): boolean {
-    return this.#sharedCount > 0 && this.#held.get(key)?.isShared === true;
-  }
-
-  add(locks: readonly LockedKey[], isShared: boolean): void {
-    for (const { target, exists, forUpdateTs } of locks) {
-      this.#held.set(target.key, { exists, isShared, forUpdateTs });
-      if (isShared) this.#sharedCount++;
-    }
-  }
-
-  clear(): void {
-    this.#held.clear();
-  }
 }
 
 /** Whether a lock request is needed. Throws on an upgrade from share mode, which TiKV does not support. */

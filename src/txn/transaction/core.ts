@@ -132,7 +132,7 @@ export class TransactionCore implements TransactionData {
   }
 
   get isReadOnly(): boolean {
-    return this.keyCount === 0 && (!this.settings.isPessimistic || this.locks.size === 0);
+    return this.keyCount === 0 && this.locks.size === 0;
   }
 
   /** The number of keys written or locked, including flushed ones. */

@@ -52,7 +52,7 @@ function bufferInsert(data: TransactionData, { key, value, isLazy }: Insert): vo
   const followsDelete = pendingWrite?.kind === "tombstone" && !hasFlag(flags, KEY_FLAG.presumeNotExists);
   if (followsDelete) return buffer.put(key, value);
   if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradictionError(data, "insert", key, "exists");
-  const heldLock = data.settings.isPessimistic ? data.locks.heldLock(key) : undefined;
+  const heldLock = data.locks.heldLock(key);
   // Record a read: whether the insert throws reveals the key's existence to the caller.
   if (heldLock?.exists !== undefined) {
     data.reads.log?.addKey({ key, exists: heldLock.exists, value: undefined, ts: heldLock.forUpdateTs });
