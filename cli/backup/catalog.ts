@@ -10,7 +10,6 @@ import { formatScope } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { findHistories, type History } from "./histories.ts";
 import { listBackups } from "./listing.ts";
-import { MANIFEST_FILE } from "./names.ts";
 import { BackupFileError } from "./segment.ts";
 import { formatWindows, latestTs, restorableWindows } from "./windows.ts";
 
@@ -49,7 +48,7 @@ export async function readHistories(
 ): Promise<[Catalog, ...Catalog[]]> {
   const [newest, ...others] = await loadConsistently(directory, options);
   if (newest === undefined) {
-    throw new InputError(`"${directory}" is not a backup: ${MANIFEST_FILE} is missing`);
+    throw new InputError(`"${directory}" is not a backup: it has no manifest, log or snapshot`);
   }
   if (options.history === undefined) return [newest, ...others];
   const chosen = [newest, ...others].find(({ id }) => id === options.history);

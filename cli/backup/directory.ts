@@ -1,23 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 // A backup directory that is open for writing. A file is durable before the manifest lists it.
 
+import { createHash } from "node:crypto";
 import { mkdir, readdir, readFile, rename, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import { plural } from "../terminal/output.ts";
+import { renameDurably } from "../transfer/files.ts";
 import { findBackup } from "./catalog.ts";
 import type { History } from "./histories.ts";
+import { listFiles, tryReadManifest, withFinalNames } from "./listing.ts";
 import type { DirectoryLock } from "./lock.ts";
 import { type Backup, filesOf, type Manifest } from "./manifest.ts";
 import { writeDurably, writeManifestFile } from "./manifest_file.ts";
 import {
-  FORMAT_1_MANIFEST_FILE,
+  fileIdOf,
+  finalFormat1Name,
   isFormat1,
+  isSavedManifest,
   isTail,
+  LEGACY_MANIFEST_FILE,
   MANIFEST_FILE,
   type ParsedFileName,
   parseFileName,
+  savedManifestName,
   SET_ASIDE_DIRECTORY,
 } from "./names.ts";
 
@@ -26,11 +33,11 @@ export async function prepareDirectory(directory: string): Promise<void> {
   if (await findBackup(directory) !== undefined) return;
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const foreignFile = (await readdir(directory)).find((name) =>
-    !name.startsWith(".") && name !== "lost+found" && !name.startsWith(MANIFEST_FILE)
+    !name.startsWith(".") && name !== "lost+found" && !name.startsWith(LEGACY_MANIFEST_FILE)
   );
   if (foreignFile === undefined) return;
   throw new InputError(
-    `"${directory}" contains "${foreignFile}" but no ${MANIFEST_FILE}: use an empty directory`,
+    `"${directory}" contains "${foreignFile}" but no backup: use an empty directory`,
   );
 }
 
@@ -40,7 +47,9 @@ export class BackupDirectory implements Backup {
   readonly lock: DirectoryLock;
   /** May be newer than the manifest on disk until the next {@linkcode save}. */
   manifest: Manifest;
+  /** The manifest on disk is in format 1. */
   #hasFormat1: boolean;
+  #hasSaved = false;
   readonly #foreignNames: readonly string[];
   #pendingSave: Promise<unknown> = Promise.resolve();
 
@@ -65,9 +74,11 @@ export class BackupDirectory implements Backup {
     this.set(change);
     const savePromise = this.#pendingSave.then(async () => {
       await this.lock.assertHeld();
-      if (this.#hasFormat1) await this.#upgrade();
+      if (!this.#hasSaved) await this.#finalizeFormat1();
       await writeManifestFile(this);
       this.#hasFormat1 = false;
+      if (!this.#hasSaved) await this.#retireLegacyManifest();
+      this.#hasSaved = true;
     });
     // The caller receives the error through the returned promise.
     this.#pendingSave = savePromise.catch(() => {});
@@ -79,10 +90,10 @@ export class BackupDirectory implements Backup {
    */
   async remove(shouldDelete: (file: ParsedFileName) => boolean): Promise<void> {
     await this.lock.assertHeld();
-    const names = (await readdir(this.directory)).sort();
+    const names = await listFiles(this.directory);
     for (const name of this.#unreferenced(names, shouldDelete)) await this.#remove(name);
     if (!this.#hasFormat1 && !names.some((name) => parseFileName(name) && isFormat1(name))) {
-      await this.#remove(FORMAT_1_MANIFEST_FILE);
+      for (const name of names.filter(isSavedManifest)) await this.#remove(name);
     }
   }
 
@@ -98,8 +109,8 @@ export class BackupDirectory implements Backup {
     if (this.#foreignNames.some((name) => !isTail(name))) await this.setAsideForeignFiles();
     await this.remove(({ type }) => type === "tail");
     await this.removeOrphans();
-    for (const name of await readdir(this.directory)) {
-      if (/^\..*\.(?:tikvseg|json)\.new$/.test(name)) await this.#remove(name);
+    for (const name of await listFiles(this.directory)) {
+      if (/^(?:live\/)?\..*\.(?:tikvseg|json)\.new$/.test(name)) await this.#remove(name);
     }
   }
 
@@ -109,16 +120,27 @@ export class BackupDirectory implements Backup {
    */
   async setAsideForeignFiles(): Promise<void> {
     const target = join(this.directory, SET_ASIDE_DIRECTORY);
-    const [allNames, foreignNames] = [await readdir(this.directory), new Set(this.#foreignNames)];
+    const [allNames, foreignNames] = [await listFiles(this.directory), new Set(this.#foreignNames)];
     const names = this.#unreferenced(allNames, ({ type }) => type !== "format 1" || !this.#hasFormat1);
     if (!names.some((name) => foreignNames.has(name) || isFormat1(name))) return await this.save();
     await mkdir(target, { recursive: true });
     // The manifest of another history is the only description of its files of format 1.
-    for (const name of allNames.filter((name) => name === MANIFEST_FILE || name === FORMAT_1_MANIFEST_FILE)) {
+    for (
+      const name of allNames.filter((name) =>
+        [MANIFEST_FILE, LEGACY_MANIFEST_FILE].includes(name) || isSavedManifest(name)
+      )
+    ) {
       await writeDurably(join(target, name), await readFile(join(this.directory, name)));
     }
     await this.save();
-    for (const name of names) await rename(join(this.directory, name), join(target, name));
+    for (const name of names) {
+      await mkdir(dirname(join(target, name)), { recursive: true });
+      await rename(join(this.directory, name), join(target, name));
+    }
+    for (const name of (await readdir(this.directory)).filter(isSavedManifest)) {
+      const [saved] = await tryReadManifest(join(this.directory, name));
+      if (saved?.barrier !== this.manifest.barrier) await this.#remove(name);
+    }
     await this.remove(() => false);
     warn(`moved ${plural(names.length, "file")} that this history does not use to "${target}"`);
   }
@@ -132,16 +154,29 @@ export class BackupDirectory implements Backup {
     });
   }
 
-  /**
-   * Keeps a copy of the format 1 manifest. Format 1 files have no header and are not rewritten, so only that
-   * manifest has their metadata.
-   */
-  async #upgrade(): Promise<void> {
-    await this.remove(({ type }) => type === "format 1");
-    await writeDurably(
-      join(this.directory, FORMAT_1_MANIFEST_FILE),
-      await readFile(join(this.directory, MANIFEST_FILE)),
-    );
+  /** Names the files of format 1 after their content. A copy may have shorter files of the old names. */
+  async #finalizeFormat1(): Promise<void> {
+    if (this.#hasFormat1) await this.remove(({ type }) => type === "format 1");
+    const finalNames = new Set<string>();
+    for (const file of filesOf(this.manifest)) {
+      const name = finalFormat1Name(file);
+      if (name === file.name) continue;
+      await renameDurably(join(this.directory, file.name), join(this.directory, name)).catch((error) => {
+        // A lost file is reported where it is read.
+        if (error.code !== "ENOENT") throw error;
+      });
+      finalNames.add(name);
+    }
+    if (finalNames.size > 0) this.set(withFinalNames(this.manifest, finalNames));
+  }
+
+  /** Deletes the manifest of an earlier format, but keeps that of format 1, whose files have no header. */
+  async #retireLegacyManifest(): Promise<void> {
+    const path = join(this.directory, LEGACY_MANIFEST_FILE);
+    const [legacy] = await tryReadManifest(path);
+    if (legacy?.tikvBackup !== 1) return await this.#remove(LEGACY_MANIFEST_FILE);
+    const id = fileIdOf(createHash("sha256").update(await readFile(path)).digest("hex"));
+    await renameDurably(path, join(this.directory, savedManifestName(id)));
   }
 
   #remove(name: string): Promise<void> {

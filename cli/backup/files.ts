@@ -3,16 +3,18 @@
 
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { readdir, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { decodeBinary } from "../formats/export_format.ts";
 import { formatMegabytes, StatusLine } from "../terminal/progress.ts";
 import type { SortedPages } from "../transfer/compare.ts";
 import { type Backup, type BackupFile, type LogFile, totalBytesOf } from "./manifest.ts";
-import { isFormat1, isTail } from "./names.ts";
+import { listFiles } from "./listing.ts";
+import { isFormat1, isTail, parseFileName } from "./names.ts";
 import { decodeCheckpoint, decodeEntries, readHeader } from "./payloads.ts";
 import { BackupFileError, type SegmentFrame, SegmentReader } from "./segment.ts";
+import { scanSegment } from "./segment_scan.ts";
 import {
   type Corruption,
   type CorruptionsByFile,
@@ -113,7 +115,8 @@ async function* readFrames(
     : undefined;
   // A running backup replaces a tail that has no changes.
   if ("fromTs" in file && (file.fromTs === file.toTs || (isTail(file.name) && file.entries === 0))) return;
-  const reader = await openSegment(backup, file);
+  const reader =
+    await ("fromTs" in file && isTail(file.name) ? openTail(backup, file) : openSegment(backup, file));
   try {
     let reachedTs = 0n;
     for (let frame; (frame = await reader.next()) !== undefined;) {
@@ -146,13 +149,33 @@ async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<
     throw reader.corruptionError("its header does not match its name");
   } catch (error) {
     await reader?.close();
-    if (!isTail(file.name)) throw error;
-    // A running backup may have sealed and renamed the tail.
-    const [name, sibling] = (await readdir(backup.directory)).filter((name) =>
-      name.startsWith(`log-${fromTs}-`)
-    );
-    if (name === undefined || sibling !== undefined) throw error;
-    return await openSegment(backup, { ...file, name });
+    throw error;
+  }
+}
+
+/** Opens a tail, or the file that starts with the same content: a running backup renames and seals its tail. */
+async function openTail(backup: Backup, tail: LogFile): Promise<SegmentReader> {
+  const { directory } = backup;
+  try {
+    return await openSegment(backup, tail);
+  } catch (error) {
+    if (!(error instanceof BackupFileError)) throw error;
+    for (let attempt = 0; attempt < MAX_RENAMES; attempt++) {
+      for (const name of await listFiles(directory)) {
+        const { type, ts } = parseFileName(name) ?? {};
+        if ((type !== "log" && type !== "tail") || ts !== tail.fromTs) continue;
+        const [reader, { checkpoint, fileError }] = await Promise.all([
+          // If this fails, the file was renamed again, or is not the one.
+          openSegment(backup, { ...tail, name }).catch(() => undefined),
+          scanSegment(directory, name, { untilId: tail.id || undefined }),
+        ]);
+        if (reader !== undefined && fileError === undefined && (checkpoint?.ts ?? 0n) >= tail.toTs) {
+          return reader;
+        }
+        await reader?.close();
+      }
+    }
+    throw error;
   }
 }
 
@@ -206,4 +229,5 @@ export async function findIntactChain(
   }
 }
 
+const MAX_RENAMES = 5;
 const CHUNK_BYTES = 1 << 18;

@@ -25,7 +25,17 @@ export function gapsAfter({ gaps }: Pick<CoverageRecords, "gaps">, snapshotTs: b
 
 /** Returns the gaps that are still on record. They outlive their files, so that retention cannot end an alarm. */
 export function retainedGaps(files: Pick<Manifest, "gaps" | "snapshots">): Gap[] {
-  return gapsAfter(files, (files.snapshots[0]?.ts ?? 0n) - timestampOf(GAP_RECORD_MS));
+  return latestGaps(files.gaps, (files.snapshots[0]?.ts ?? 0n) - timestampOf(GAP_RECORD_MS));
+}
+
+/** Returns the last {@linkcode MIN_RECORDED_GAPS} of the sorted gaps, and all that end after `sinceTs`. */
+export function latestGaps(gaps: readonly Gap[], sinceTs: bigint): Gap[] {
+  return gaps.filter(({ toTs }, index) => toTs > sinceTs || index >= gaps.length - MIN_RECORDED_GAPS);
+}
+
+/** Whether a gap is found only after the log has passed it, so that earlier files lack its record. */
+export function isRetroactive({ cause }: Gap): boolean {
+  return cause === "late-commit" || cause === "mismatch";
 }
 
 /** Formats the unrestorable interval of a gap and its cause. */
@@ -43,6 +53,8 @@ export function formatGap(gap: Gap, { snapshots }: Pick<Manifest, "snapshots">):
 export const UNCONFIRMED_WARNING =
   "a restore may not reflect a range deletion by another client, an ingestion or a late commit";
 
+/** A record with fewer gaps has all that the backup ever had. */
+export const MIN_RECORDED_GAPS = 32;
 const GAP_RECORD_MS = 7 * 86_400_000;
 const GAP_CAUSE_MESSAGES = {
   "gc": "GC had passed the end of the log",
@@ -53,5 +65,6 @@ const GAP_CAUSE_MESSAGES = {
     "the cluster's data differed from the end of this log, as when a copy of another history is continued",
   "mismatch":
     "a snapshot differed from the replayed log, as after a range deletion, an ingestion or a late commit",
+  "missing-records": "this copy lacks the later files that could record a loss in this time",
   "unknown": "PD has a record of it that this directory had lost",
 } satisfies Record<Gap["cause"], string>;

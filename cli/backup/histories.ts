@@ -4,13 +4,20 @@
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { formatTime } from "../args/duration.ts";
-import { gapsAfter, mergeGapRecords, retainedGaps } from "./gaps.ts";
+import { gapsAfter, isRetroactive, mergeGapRecords, MIN_RECORDED_GAPS, retainedGaps } from "./gaps.ts";
 import { filesOfPath, findLeaves, type HistoryFiles, pathTo, type Position } from "./lineage.ts";
 import { INCOMPLETE_COPY_HINT, type Listing } from "./listing.ts";
-import { type Backup, type CoverageRecords, filesOf, type LogFile, type Manifest } from "./manifest.ts";
+import {
+  type Backup,
+  type CoverageRecords,
+  filesOf,
+  type Gap,
+  type LogFile,
+  type Manifest,
+} from "./manifest.ts";
 import type { StoredManifest } from "./manifest_file.ts";
-import { FORMAT_2_TAIL_FILE, isTail, parseFileName } from "./names.ts";
-import { haveSameChanges, withoutSealedTails } from "./overlap.ts";
+import { FORMAT_2_TAIL_FILE, isTail, parseFileName, tailIdOf } from "./names.ts";
+import { haveSameChanges, withoutPrefixTails } from "./overlap.ts";
 import { BackupFileError } from "./segment.ts";
 import { type Corruption, type CorruptionsByFile, findChain, restorableWindows } from "./windows.ts";
 
@@ -37,7 +44,13 @@ interface Branch {
 
 /** Returns the histories that differ, newest first. */
 export async function findHistories(listing: Listing): Promise<History[]> {
-  const logs = await withoutSealedTails(listing.directory, listing.logs);
+  // Of two tails that end at one timestamp, the one that knows more gaps is the newer.
+  const gapCountOf = (log: LogFile): number =>
+    mergeGapRecords(recordsOf(listing, { snapshots: [], logs: [log] })).gaps.length;
+  const logs = (await withoutPrefixTails(listing.directory, listing.logs))
+    .map((log) => ({ log, gapCount: gapCountOf(log) })).sort((a, b) => a.gapCount - b.gapCount).map((
+      { log },
+    ) => log);
   const branches: Branch[] = [];
   for (const leaf of findLeaves({ snapshots: listing.snapshots, logs })) {
     if (await isRedundant(listing, { leaf, branches })) continue;
@@ -60,13 +73,26 @@ export async function findHistories(listing: Listing): Promise<History[]> {
   const lastListed = histories.map(({ logs }) => logs.findLast(({ name }) => ranks.has(name)));
   const rankOf = (log: LogFile | undefined): number => log === undefined ? -1 : ranks.get(log.name) ?? -1;
   const topRank = Math.max(...lastListed.map(rankOf));
+  const isOnlyDescribed = lastListed.filter((log) => rankOf(log) === topRank).length === 1;
+  // A gap that some histories record does not concern the others. One that none records may concern any.
+  const recordedGaps = histories.map((files) => mergeGapRecords(recordsOf(listing, files)).gaps);
+  const hasGap = (gaps: readonly Gap[], { cause, fromTs }: Gap): boolean =>
+    gaps.some((gap) => gap.cause === cause && gap.fromTs === fromTs);
+  const isUnclaimed = (gap: Gap): boolean => !recordedGaps.some((gaps) => hasGap(gaps, gap));
+  const strayGaps = mergeGapRecords([
+    { gaps: listing.orphanGaps, omitted: [] },
+    ...[...listing.scans.values()].flatMap(({ coverageRecords }) => coverageRecords),
+  ]).gaps.filter((gap) => isRetroactive(gap) && isUnclaimed(gap) && !hasGap(stored?.gaps ?? [], gap));
   return histories.map((files, index) => {
-    if (rankOf(lastListed[index]) === topRank) return describe(listing, { files, stored, records: [] });
-    const gaps = stored?.gaps.filter(({ toTs }) => toTs <= (lastListed[index]?.toTs ?? 0n)) ?? [];
+    const isDescribed = rankOf(lastListed[index]) === topRank;
+    const storedGaps = stored?.gaps.filter((gap) =>
+      gap.toTs <= (lastListed[index]?.toTs ?? 0n) || hasGap(recordedGaps[index] ?? [], gap) ||
+      (isDescribed && (isOnlyDescribed || isUnclaimed(gap)))
+    );
     return describe(listing, {
       files,
-      stored: undefined,
-      records: [{ gaps, omitted: stored?.omitted ?? [] }],
+      stored: isDescribed ? stored : undefined,
+      records: [{ gaps: [...storedGaps ?? [], ...strayGaps], omitted: stored?.omitted ?? [] }],
     });
   });
 }
@@ -131,11 +157,17 @@ function describe(
   const { snapshots } = files;
   const logs = isOriginal ? files.logs : withoutDetachedTails(files);
   const { gaps, omitted } = mergeGapRecords([
-    ...[stored, format1].filter((index) => index !== undefined),
+    ...format1 ? [format1] : [],
     ...records,
     ...recordsOf(listing, files),
   ]);
-  const manifest = manifestOf(listing, { snapshots, logs, gaps: retainedGaps({ gaps, snapshots }), omitted });
+  const allGaps = [...isOriginal ? [] : findUnrecordedTime(listing, files), ...gaps];
+  const manifest = manifestOf(listing, {
+    snapshots,
+    logs,
+    gaps: retainedGaps({ gaps: allGaps, snapshots }),
+    omitted,
+  });
   const ownNames = new Set(filesOf(manifest).map(({ name }) => name));
   const [corruptions, warnings] = [new Map(listing.corruptions), [...listing.warnings]];
 
@@ -144,7 +176,11 @@ function describe(
   for (const [name, { fileError, header, checkpoint }] of scans) {
     if (fileError === undefined) continue;
     const startTs = header?.type === "log" ? header.fromTs : parseFileName(name)?.ts || sealedTs;
-    const isLast = isTail(name) && startTs >= sealedTs;
+    // A damaged copy of the tail costs nothing if another file reaches as far.
+    const isCovered = tailIdOf(name) !== undefined && isTail(logs.at(-1)?.name ?? "") &&
+      !ownNames.has(name) &&
+      (parseFileName(name)?.toTs ?? 0n) <= manifest.checkpointTs;
+    const isLast = isTail(name) && startTs >= sealedTs && !isCovered;
     if (!isLast && !ownNames.has(name) && (isTail(name) || header !== undefined)) continue;
     corruptions.set(name, { message: fileError.message, intactTs: checkpoint?.ts });
     if (isLast) tailError = fileError;
@@ -172,6 +208,27 @@ function describe(
     ...{ directory, version: stored?.tikvBackup, corruptions, tailError, warnings, foreignNames },
     manifest: { ...manifest, checkpointTs, pendingTs },
   };
+}
+
+/**
+ * Files repeat only the latest gaps. If logs are missing, and the next file no longer has the gaps from that
+ * time, the unconfirmed time before the hole may be in one of them.
+ */
+function findUnrecordedTime(listing: Listing, { snapshots, logs }: HistoryFiles): Gap[] {
+  const starts = [...snapshots.map((file) => ({ ...file, fromTs: file.ts, toTs: file.ts })), ...logs]
+    .sort((a, b) => Number(a.fromTs - b.fromTs));
+  const unrecorded: Gap[] = [];
+  let endTs = starts[0]?.toTs ?? 0n;
+  for (const { name, fromTs, toTs } of starts) {
+    const { gaps = [] } = listing.scans.get(name)?.header ?? listing.stored ?? {};
+    const mayLackGaps = gaps.length >= MIN_RECORDED_GAPS && gaps.every((gap) => gap.toTs > endTs);
+    const snapshot = fromTs > endTs && mayLackGaps ? snapshots.findLast(({ ts }) => ts <= endTs) : undefined;
+    if (snapshot !== undefined) {
+      unrecorded.push({ cause: "missing-records", fromTs: snapshot.ts, toTs: fromTs });
+    }
+    if (toTs > endTs) endTs = toTs;
+  }
+  return unrecorded;
 }
 
 /** In a copy, a tail may follow a segment that was sealed after the copy listed the directory. */

@@ -8,9 +8,17 @@ import { join } from "node:path";
 import { InputError } from "../formats/input.ts";
 import { plural } from "../terminal/output.ts";
 import type { HistoryFiles } from "./lineage.ts";
-import { type BackupSource, filesOf, type LogFile, type SnapshotFile } from "./manifest.ts";
+import { type BackupSource, filesOf, type Gap, type LogFile, type SnapshotFile } from "./manifest.ts";
 import { readDirectoryId, readManifestFile, type StoredManifest } from "./manifest_file.ts";
-import { fileIdOf, FORMAT_1_MANIFEST_FILE, MANIFEST_FILE, parseFileName } from "./names.ts";
+import {
+  fileIdOf,
+  finalFormat1Name,
+  isSavedManifest,
+  LEGACY_MANIFEST_FILE,
+  LIVE_DIRECTORY,
+  MANIFEST_FILE,
+  parseFileName,
+} from "./names.ts";
 import { BackupFileError } from "./segment.ts";
 import { scanSegment, type SegmentScan } from "./segment_scan.ts";
 import type { Corruption } from "./windows.ts";
@@ -26,6 +34,8 @@ export interface Listing extends HistoryFiles {
   readonly isOriginal: boolean;
   /** The files that the manifest does not list, by name. Includes those without a readable header. */
   readonly scans: ReadonlyMap<string, SegmentScan>;
+  /** The gaps in the headers of snapshot parts that no snapshot lists. */
+  readonly orphanGaps: readonly Gap[];
   /** A corrupt manifest, and the files that are missing from the original directory. */
   readonly corruptions: ReadonlyMap<string, Corruption>;
   readonly warnings: readonly string[];
@@ -38,35 +48,65 @@ export async function listBackups(
   directory: string,
   { ignoreMissingFiles = false }: { readonly ignoreMissingFiles?: boolean | undefined },
 ): Promise<Listing[]> {
-  // Read the manifest first, so that the names include every file that it lists.
-  const [manifest, manifestError] = await tryReadManifest(join(directory, MANIFEST_FILE));
-  const names = await listFileNames(directory);
-  const [format1Manifest] = await tryReadManifest(join(directory, FORMAT_1_MANIFEST_FILE));
-  const listedNames = new Set(manifest && filesOf(manifest).map(({ name }) => name));
-  const allScans: SegmentScan[] = [];
-  // Start with the tails, which a running backup renames.
+  // Read the manifest first, so that the names include every file that it lists. A tail that is sealed after it
+  // was scanned is then among the names too.
+  const [current, currentError] = await tryReadManifest(join(directory, MANIFEST_FILE));
+  const allScans = await scanLiveTails(directory);
+  const names = new Set([...await listNames(directory), ...allScans.map(({ file }) => file.name)]);
+  const [legacy, legacyError] = await tryReadManifest(join(directory, LEGACY_MANIFEST_FILE));
+  const manifestError = names.has(MANIFEST_FILE)
+    ? currentError
+    : names.has(LEGACY_MANIFEST_FILE)
+    ? legacyError
+    : undefined;
+  const saved: StoredManifest[] = [];
+  for (const name of [...names].filter(isSavedManifest)) {
+    const [manifest] = await tryReadManifest(join(directory, name));
+    if (manifest !== undefined) saved.push(manifest);
+  }
+  const indexes = [current, legacy?.barrier === current?.barrier ? undefined : legacy].flatMap((index) =>
+    index ?? []
+  );
+  const indexedNames = new Set(indexes.flatMap(filesOf).map(({ name }) => name));
+  // Start with the tails, which a running backup deletes.
   for (const name of [...names].reverse()) {
-    const type = listedNames.has(name) ? undefined : parseFileName(name)?.type;
+    const type = indexedNames.has(name) || name.includes("/") ? undefined : parseFileName(name)?.type;
     if (type === "log" || type === "tail" || type === "snapshot") {
-      allScans.push(await scanSegment(join(directory, name)));
+      allScans.push(await scanSegment(directory, name));
     }
   }
+  const partNames = new Set(
+    allScans.flatMap(toSnapshotFile).flatMap(({ parts }) => parts.map(({ name }) => name)),
+  );
+  const orphans: SegmentScan[] = [];
+  for (const name of names) {
+    if (parseFileName(name)?.type !== "part" || indexedNames.has(name) || partNames.has(name)) continue;
+    orphans.push(await scanSegment(directory, name, { isHeaderOnly: true }));
+  }
   const sources = new Map(
-    [...allScans.map(({ header }) => header), format1Manifest, manifest].flatMap((source) =>
+    [...allScans.map(({ header }) => header), ...saved, ...indexes].flatMap((source) =>
       source === undefined ? [] : [[source.barrier, source as BackupSource] as const]
     ),
   );
-  if (sources.size === 0 && names.has(MANIFEST_FILE)) throw manifestError;
-  // Format 1 required copying in a fixed order, so its manifest is never newer than the files.
-  const isOriginalDirectory = manifest !== undefined &&
-    (manifest.tikvBackup === 1 ||
-      (!ignoreMissingFiles && manifest.directoryId === await readDirectoryId(directory)));
+  if (sources.size === 0 && manifestError !== undefined) throw manifestError;
+  const directoryId = ignoreMissingFiles || indexes.length === 0
+    ? undefined
+    : await readDirectoryId(directory);
 
   return [...sources].map(([barrier, source]): Listing => {
-    const [stored, format1] = [manifest, format1Manifest].map((index) =>
-      index?.barrier === barrier ? index : undefined
+    const isOwn = (file: BackupSource | undefined): boolean => file?.barrier === barrier;
+    const format1Manifests = [...legacy?.tikvBackup === 1 ? [legacy] : [], ...saved].filter(isOwn)
+      .sort((a, b) => Number(a.checkpointTs - b.checkpointTs));
+    // A copy keeps the manifest of format 1 after the upgrade.
+    const isUpgraded = saved.some(isOwn) || allScans.some(({ header }) => isOwn(header));
+    const index = indexes.find((index) => isOwn(index) && !(index.tikvBackup === 1 && isUpgraded));
+    const [stored, format1] = [index, format1Manifests.at(-1)].map((manifest) =>
+      manifest && { ...manifest, ...withFinalNames(manifest, names) }
     );
-    const isOriginal = stored !== undefined && isOriginalDirectory;
+    const listedNames = new Set(stored && filesOf(stored).map(({ name }) => name));
+    // Format 1 required copying in a fixed order, so its manifest is never newer than the files.
+    const isOriginal = stored !== undefined &&
+      (stored.tikvBackup === 1 || (directoryId !== undefined && stored.directoryId === directoryId));
     const scans = allScans.filter(({ header }) => (header?.barrier ?? barrier) === barrier);
     // A copy keeps the files of format 1 after retention has removed them from the manifest.
     const isUnlisted = ({ name }: { readonly name: string }): boolean =>
@@ -82,8 +122,7 @@ export async function listBackups(
     const [corruptions, warnings] = [new Map<string, Corruption>(), [] as string[]];
     if (manifestError !== undefined) {
       const message = `${manifestError.message}; it is not needed, and tikv backup rebuild rewrites it`;
-      if (names.has(MANIFEST_FILE)) corruptions.set(MANIFEST_FILE, { message });
-      else warnings.push(message);
+      corruptions.set(MANIFEST_FILE, { message });
     }
     // A missing file is corruption in the original directory; in a copy it only shortens the window.
     const missingNames = filesOf(files).map(({ name }) => name).filter((name) => !names.has(name));
@@ -98,6 +137,7 @@ export async function listBackups(
     const isKept = ({ name }: { readonly name: string }): boolean => isOriginal || names.has(name);
     return {
       ...{ directory, source, stored, format1, isOriginal, corruptions, warnings, names },
+      orphanGaps: orphans.flatMap(({ header }) => isOwn(header) ? header?.gaps ?? [] : []),
       scans: new Map(scans.map((scan) => [scan.file.name, scan])),
       snapshots: files.snapshots.filter((file) => [file, ...file.parts].every(isKept)),
       logs: files.logs.filter(isKept),
@@ -105,7 +145,40 @@ export async function listBackups(
   });
 }
 
-async function tryReadManifest(
+/** The names in a backup directory, starting with those in its {@linkcode LIVE_DIRECTORY}. */
+export async function listFiles(directory: string): Promise<string[]> {
+  return [...await listLiveNames(directory), ...await listNames(directory)];
+}
+
+async function listLiveNames(directory: string): Promise<string[]> {
+  const names = await listNames(join(directory, LIVE_DIRECTORY)).catch((error) => {
+    if (!(error instanceof InputError)) throw error;
+    return [];
+  });
+  return names.map((name) => `${LIVE_DIRECTORY}/${name}`);
+}
+
+/** Starts again if a running backup renames its tail before it is opened. */
+async function scanLiveTails(directory: string): Promise<SegmentScan[]> {
+  for (let attempt = 1;; attempt++) {
+    const scans: SegmentScan[] = [];
+    for (const name of await listLiveNames(directory)) {
+      if (parseFileName(name) !== undefined) scans.push(await scanSegment(directory, name));
+    }
+    if (attempt === MAX_SCAN_ATTEMPTS || scans.every(({ header }) => header !== undefined)) return scans;
+  }
+}
+
+/** Refers to each file of format 1 by its final name, if that is among `names`. */
+export function withFinalNames({ snapshots, logs }: HistoryFiles, names: ReadonlySet<string>): HistoryFiles {
+  const renamed = <T extends SnapshotFile | LogFile>(file: T): T => {
+    const name = finalFormat1Name(file);
+    return name !== file.name && names.has(name) ? { ...file, name } : file;
+  };
+  return { snapshots: snapshots.map(renamed), logs: logs.map(renamed) };
+}
+
+export async function tryReadManifest(
   path: string,
 ): Promise<[StoredManifest, undefined] | [undefined, BackupFileError]> {
   try {
@@ -116,13 +189,13 @@ async function tryReadManifest(
   }
 }
 
-async function listFileNames(directory: string): Promise<ReadonlySet<string>> {
+async function listNames(directory: string): Promise<string[]> {
   try {
-    return new Set((await readdir(directory)).sort());
+    return (await readdir(directory)).sort();
   } catch (cause) {
     const { code } = cause as { code?: string };
     if (code === "ENOTDIR") throw new InputError(`"${directory}" is not a directory`);
-    if (code === "ENOENT") return new Set();
+    if (code === "ENOENT") return [];
     throw cause;
   }
 }
@@ -151,4 +224,5 @@ function toLogFile({ file, header, checkpoint }: SegmentScan): LogFile[] {
   return [{ name: file.name, bytes, sha256: "", entries, fromTs, toTs, previous, id }];
 }
 
+const MAX_SCAN_ATTEMPTS = 3;
 export const INCOMPLETE_COPY_HINT = "this copy was made while the backup ran, or is incomplete";

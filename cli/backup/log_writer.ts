@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// Writes the backup log. Changes are appended to the tail file. Sealing turns the tail into an immutable
-// segment by renaming it, which works even on a full disk.
+// Writes the backup log. Changes are appended to the tail, which each checkpoint renames after its content.
+// Sealing turns the tail into an immutable segment by renaming it too, which works even on a full disk. Copy
+// tools that are too slow for the tail find a recent copy of it (tail_copies.ts).
 
-import { randomBytes } from "node:crypto";
-import { rm, truncate } from "node:fs/promises";
+import { mkdir, rm, rmdir, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
 import { renameDurably } from "../transfer/files.ts";
 import type { KeyWrite } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { type CoverageRecords, type LogFile, tailOf } from "./manifest.ts";
-import { fileIdOf, FORMAT_2_TAIL_FILE, logName, tailName } from "./names.ts";
+import { fileIdOf, FORMAT_2_TAIL_FILE, LIVE_DIRECTORY, liveTailName, logName } from "./names.ts";
 import {
   BLOCK_BYTES,
   encodeCheckpoint,
@@ -22,6 +22,7 @@ import {
 } from "./payloads.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
+import { TailCopies } from "./tail_copies.ts";
 
 /** The position at which a tail starts. */
 type TailStart = Pick<LogFile, "previous" | "fromTs">;
@@ -37,13 +38,14 @@ interface Tail extends TailStart {
 /** Appends changes to the log of a backup. They become restorable at the next checkpoint. */
 export class BackupLogWriter {
   readonly #backup: BackupDirectory;
-  readonly #runId = randomBytes(8).toString("hex");
+  readonly #copies: TailCopies;
   #tail: Tail | undefined;
   #buffer: Entry[] = [];
   #bufferedBytes = 0;
 
   constructor(backup: BackupDirectory) {
     this.#backup = backup;
+    this.#copies = new TailCopies(backup.directory);
   }
 
   /** Appends changes with one commit timestamp. Timestamps must not decrease between calls. */
@@ -65,16 +67,19 @@ export class BackupLogWriter {
     const { manifest } = this.#backup;
     // Write the gap records before the checkpoint, so that a copy of the file never has a checkpoint past an
     // unrecorded gap.
-    if (manifest.gaps !== tail.coverageRecords.gaps || manifest.omitted !== tail.coverageRecords.omitted) {
+    const hasNews = manifest.gaps !== tail.coverageRecords.gaps ||
+      manifest.omitted !== tail.coverageRecords.omitted;
+    if (hasNews) {
       await tail.writer.append("notes", encodeJson(recentCoverageRecords(manifest)));
       tail.coverageRecords = manifest;
     }
     await tail.writer.append("checkpoint", encodeCheckpoint(toTs));
-    await tail.writer.sync();
-    this.#publish(tail, toTs);
+    const log = await this.#publish(tail, toTs);
     const isFull = tail.writer.bytes >= MAX_SEGMENT_BYTES ||
       performance.now() - tail.openedAt >= MAX_SEGMENT_AGE_MS;
-    if (isFull || this.#isSnapshotTs(toTs)) await this.rotate();
+    // A new gap starts a segment, so that two files have its record, and every copy tool finds it at once.
+    if (isFull || hasNews || this.#isSnapshotTs(toTs)) await this.rotate();
+    else await this.#copies.refresh(log);
   }
 
   /**
@@ -88,6 +93,7 @@ export class BackupLogWriter {
     await tail.writer.rewind();
     tail.entries = tailOf(manifest)?.entries ?? 0;
     if (manifest.checkpointTs > tail.fromTs) await this.checkpoint(manifest.checkpointTs);
+    else await this.rotate();
   }
 
   /**
@@ -95,7 +101,7 @@ export class BackupLogWriter {
    * `restartTs`. An old tail without changes is not sealed, so an idle backup creates no files.
    */
   async rotate(restartTs?: Timestamp): Promise<void> {
-    await this.close();
+    await this.#closeTail();
     const { directory, lock } = this.#backup;
     await lock.assertHeld();
     const end = await this.#seal({ isForced: restartTs !== undefined });
@@ -104,10 +110,10 @@ export class BackupLogWriter {
     // A copy can have a snapshot without the logs that lead to it.
     const snapshot = manifest.snapshots.at(-1);
     const previous = snapshot?.ts === fromTs && snapshot.previous !== "" ? snapshot.previous : end.previous;
-    const [name, replacedName] = [tailName(fromTs, this.#runId), tailOf(manifest)?.name];
-    const path = join(directory, name);
+    const replacedName = tailOf(manifest)?.name;
+    await mkdir(join(directory, LIVE_DIRECTORY), { recursive: true, mode: 0o700 });
     const writer = await SegmentWriter.create(
-      path,
+      join(directory, LIVE_DIRECTORY, "tail.tikvseg"),
       encodeHeader(manifest, { type: "log", fromTs, previous }),
     );
     const tail = this.#tail = {
@@ -117,15 +123,34 @@ export class BackupLogWriter {
       coverageRecords: manifest,
     };
     if (toTs > fromTs) await writer.append("checkpoint", encodeCheckpoint(toTs));
-    await writer.publish(path);
-    this.#publish(tail, toTs);
+    const log = await this.#publish(tail, toTs);
+    const copy = await this.#copies.add(log);
     await this.#backup.save();
-    if (replacedName !== undefined && replacedName !== name) {
+    if (replacedName !== undefined && replacedName !== log.name && replacedName !== copy.name) {
       await rm(join(directory, replacedName), { force: true });
     }
   }
 
+  /** Closes the log. After {@linkcode rotate}, one copy of the tail is all that remains of it. */
   async close(): Promise<void> {
+    const wasOpen = this.#tail !== undefined;
+    await this.#closeTail();
+    const { directory, manifest, lock } = this.#backup;
+    const tail = tailOf(manifest);
+    const copy = wasOpen && tail !== undefined ? this.#copies.find(tail) : undefined;
+    if (tail === undefined || copy === undefined) return;
+    try {
+      await lock.assertHeld();
+      this.#replaceTail(copy);
+      await this.#copies.removeReplaced(0);
+      await rm(join(directory, tail.name));
+      await rmdir(join(directory, LIVE_DIRECTORY));
+    } catch {
+      // What remains is redundant, and the next run deletes it.
+    }
+  }
+
+  async #closeTail(): Promise<void> {
     const tail = this.#tail;
     [this.#tail, this.#buffer, this.#bufferedBytes] = [undefined, [], 0];
     await tail?.writer.close();
@@ -141,7 +166,7 @@ export class BackupLogWriter {
     const { previous, fromTs, toTs } = tail;
     if (toTs === fromTs) return tail;
     const path = join(directory, tail.name);
-    const { checkpoint, fileError } = await scanSegment(path);
+    const { checkpoint, fileError } = await scanSegment(directory, tail.name);
     if (checkpoint === undefined || checkpoint.ts < toTs) {
       throw new Error(fileError?.message ?? `"${path}" was truncated while the backup was writing it`);
     }
@@ -162,9 +187,14 @@ export class BackupLogWriter {
     return ts === pendingTs || snapshots.some((snapshot) => snapshot.ts === ts);
   }
 
-  #publish({ writer: { bytes }, fromTs, previous, entries }: Tail, toTs: Timestamp): void {
-    const name = tailName(fromTs, this.#runId);
-    this.#replaceTail({ name, bytes, sha256: "", entries, fromTs, toTs, previous, id: "" });
+  /** Makes the frames so far durable, under the name of their content. */
+  async #publish({ writer, fromTs, previous, entries }: Tail, toTs: Timestamp): Promise<LogFile> {
+    const id = fileIdOf(writer.sha256);
+    const name = liveTailName(fromTs, toTs, id);
+    await writer.publish(join(this.#backup.directory, name));
+    const log = { name, bytes: writer.bytes, sha256: "", entries, fromTs, toTs, previous, id };
+    this.#replaceTail(log);
+    return log;
   }
 
   #replaceTail(log: LogFile): void {

@@ -30,7 +30,7 @@ export interface SnapshotFile extends BackupFile {
 export interface LogFile extends BackupFile {
   readonly fromTs: Timestamp;
   readonly toTs: Timestamp;
-  /** Derived from the content. Empty before format 3, and for the tail while it is written. */
+  /** Derived from the content. Empty before format 3. */
   readonly id: string;
   /** The `id` of the preceding log. Empty for the first log, and before format 3. */
   readonly previous: string;
@@ -48,6 +48,7 @@ export interface Gap {
     | "source-reverted"
     | "diverged"
     | "mismatch"
+    | "missing-records"
     | "unknown";
   readonly fromTs: Timestamp;
   readonly toTs: Timestamp;

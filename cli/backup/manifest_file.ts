@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `manifest.json` in every format version. It is specified in docs/production/backup-format.md.
+// The manifest in every format version. It is specified in docs/production/backup-format.md.
 
 import { createHash } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { parseHex } from "../../src/bytes/hex.ts";
 import { replaceFile } from "../transfer/files.ts";
 import { type Backup, filesOf, type Gap, type Manifest, tailOf } from "./manifest.ts";
-import { isTail, MANIFEST_FILE, parseFileName } from "./names.ts";
+import { isTail, MANIFEST_FILE, parseFileName, tailIdOf, tailName } from "./names.ts";
 import { FORMAT_VERSION, parseStoredJson, toStoredJson, unsupportedVersionError } from "./payloads.ts";
 import { BackupFileError, temporaryPath } from "./segment.ts";
 import { findCoverageGaps } from "./windows.ts";
@@ -16,7 +16,7 @@ export interface StoredManifest extends Manifest {
   readonly tikvBackup: number;
   /** The result of {@linkcode readDirectoryId} when the manifest was written. */
   readonly directoryId?: string | undefined;
-  /** The name of the tail. Absent before format 3. */
+  /** The name of the tail, or since format 4 the name that a copy of it would have. Absent before format 3. */
   readonly tail?: string | undefined;
 }
 
@@ -50,13 +50,14 @@ export async function readManifestFile(path: string): Promise<StoredManifest> {
 
 export async function writeManifestFile({ directory, manifest }: Backup): Promise<void> {
   const { clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted } = manifest;
+  const tail = tailOf(manifest);
   const text = toStoredJson({
     tikvBackup: FORMAT_VERSION,
     directoryId: await readDirectoryId(directory),
     ...{ clusterId, keyspace, range, prefix, barrier, checkpointTs, pendingTs, gaps, omitted },
     snapshots: manifest.snapshots,
     logs: manifest.logs.filter(({ name }) => !isTail(name)),
-    tail: tailOf(manifest)?.name,
+    tail: tail && (tailIdOf(tail.name) === undefined ? tail.name : tailName(tail.fromTs, tail.toTs, tail.id)),
   });
   const textWithChecksum = JSON.stringify({ ...JSON.parse(text), sha256: digestOf(text) }, undefined, 2);
   await writeDurably(join(directory, MANIFEST_FILE), `${textWithChecksum}\n`);

@@ -16,21 +16,29 @@ import { ChangeSorter } from "./restored_state.ts";
 import { BackupFileError, CHECKSUM_BYTES } from "./segment.ts";
 import type { TimestampWindow } from "./windows.ts";
 
-/** Drops each tail that is the beginning of a sealed log, without reading the whole log. */
-export async function withoutSealedTails(directory: string, logs: readonly LogFile[]): Promise<LogFile[]> {
-  const sealedByStart = Map.groupBy(logs.filter(({ name }) => !isTail(name)), ({ fromTs }) => fromTs);
-  const isSealed = async ({ name, fromTs, bytes }: LogFile): Promise<boolean> => {
-    for (const sealed of sealedByStart.get(fromTs) ?? []) {
+/** Drops each tail that is the beginning of a sealed log or of another tail, without reading those whole. */
+export async function withoutPrefixTails(directory: string, logs: readonly LogFile[]): Promise<LogFile[]> {
+  const remaining = logs.filter(({ name }) => !isTail(name));
+  const hostsByStart = Map.groupBy(remaining, ({ fromTs }) => fromTs);
+  const isPrefix = async ({ name, bytes }: LogFile, hosts: readonly LogFile[]): Promise<boolean> => {
+    for (const host of hosts) {
       // The checksum of a frame covers all preceding bytes of the file.
       const [a, b] = await Promise.all(
-        [name, sealed.name].map((file) => readChecksum(join(directory, file), bytes)),
+        [name, host.name].map((file) => readChecksum(join(directory, file), bytes)),
       );
       if (a !== undefined && b !== undefined && equalBytes(a, b)) return true;
     }
     return false;
   };
-  const remaining: LogFile[] = [];
-  for (const log of logs) if (!isTail(log.name) || !await isSealed(log)) remaining.push(log);
+  const ids = new Set<string>();
+  for (const tail of logs.filter(({ name }) => isTail(name)).sort((a, b) => b.bytes - a.bytes)) {
+    const hosts = hostsByStart.get(tail.fromTs) ?? [];
+    if (ids.has(tail.id) || await isPrefix(tail, hosts)) continue;
+    remaining.push(tail);
+    if (tail.id !== "") ids.add(tail.id);
+    // An idle backup leaves many tails without changes at one start. They are cheaper to compare as branches.
+    if (tail.entries > 0) hostsByStart.set(tail.fromTs, [...hosts, tail]);
+  }
   return remaining;
 }
 

@@ -8,6 +8,7 @@ import { hex, parseHex } from "../../src/bytes/hex.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { encodeBinary } from "../formats/export_format.ts";
 import { InputError } from "../formats/input.ts";
+import { latestGaps } from "./gaps.ts";
 import type { BackupFile, BackupSource, CoverageRecords, Manifest } from "./manifest.ts";
 import type { SegmentReader } from "./segment.ts";
 
@@ -58,12 +59,11 @@ export function unsupportedVersionError(path: string, version: number): InputErr
 }
 
 /**
- * Returns the omissions, and the gaps of the last two snapshot intervals. Every file stores a copy, so that a
- * gap record survives the loss of one file.
+ * Returns the omissions, and the gaps that are among the latest or in the last two snapshot intervals. Every
+ * file stores a copy, so that any later file in a copy of the directory reveals a gap.
  */
 export function recentCoverageRecords({ gaps, omitted, snapshots }: Manifest): CoverageRecords {
-  const sinceTs = snapshots.at(-2)?.ts ?? 0n;
-  return { gaps: gaps.filter(({ toTs }) => toTs > sinceTs), omitted };
+  return { gaps: latestGaps(gaps, snapshots.at(-2)?.ts ?? 0n), omitted };
 }
 
 /** Encodes the payload of a header, notes or end frame. */
@@ -159,10 +159,10 @@ export function logValueOf(record: Uint8Array): Uint8Array | undefined {
 }
 
 /** The format version that is written. */
-export const FORMAT_VERSION = 3;
+export const FORMAT_VERSION = 4;
 
 /**
- * Serializes to the JSON of formats 2 and 3: timestamps and the cluster ID are decimal strings, and keys are hex.
+ * Serializes to the JSON of formats 2 to 4: timestamps and the cluster ID are decimal strings, and keys are hex.
  */
 export function toStoredJson(value: object): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {

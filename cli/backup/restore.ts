@@ -113,7 +113,11 @@ export async function restore(args: CommandLine): Promise<ClientCommand> {
           );
         }
         if (!isConfirmed) {
-          console.error(`(no later snapshot has confirmed this time: ${UNCONFIRMED_WARNING})`);
+          const confirmed = catalog.manifest.snapshots.findLast(({ ts }) => ts <= point.ts);
+          const hint = confirmed?.isConfirmed === true
+            ? `; the last confirmed is --until ${confirmed.ts}`
+            : "";
+          console.error(`(no later snapshot has confirmed this time: ${UNCONFIRMED_WARNING}${hint})`);
         }
         if (isDryRun) {
           const counts = await run.preview();

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { basename } from "node:path";
+import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import type { BackupFile, CoverageRecords } from "./manifest.ts";
+import { fileIdOf, tailIdOf } from "./names.ts";
 import { decodeCheckpoint, decodeJson, entryCountOf, readHeader, type SegmentHeader } from "./payloads.ts";
 import { BackupFileError, SegmentReader } from "./segment.ts";
 
@@ -20,8 +21,18 @@ export interface SegmentScan {
   readonly fileError: BackupFileError | undefined;
 }
 
+interface ScanOptions {
+  /** Stop where the content has this ID, and fail if it never does. By default, the ID in a tail's name. */
+  readonly untilId?: string | undefined;
+  readonly isHeaderOnly?: boolean;
+}
+
 /** Reads a segment without a manifest. A torn final frame ends the scan and does not count as corruption. */
-export async function scanSegment(path: string): Promise<SegmentScan> {
+export async function scanSegment(
+  directory: string,
+  name: string,
+  { untilId = tailIdOf(name), isHeaderOnly = false }: ScanOptions = {},
+): Promise<SegmentScan> {
   const coverageRecords: CoverageRecords[] = [];
   let reader: SegmentReader | undefined;
   let header: SegmentScan["header"],
@@ -30,9 +41,14 @@ export async function scanSegment(path: string): Promise<SegmentScan> {
     fileError: SegmentScan["fileError"];
   let entries = 0;
   try {
-    reader = await SegmentReader.open(path);
+    reader = await SegmentReader.open(join(directory, name));
     coverageRecords.push(header = await readHeader(reader));
-    for (let frame; (frame = await reader.next()) !== undefined;) {
+    while (!isHeaderOnly && fileIdOf(checkpoint?.sha256 ?? reader.sha256) !== untilId) {
+      const frame = await reader.next();
+      if (frame === undefined && untilId === undefined) break;
+      if (frame === undefined) {
+        throw reader.corruptionError("it is truncated, or is not the file that was written");
+      }
       const { kind, payload } = frame;
       if (kind === "entries") entries += entryCountOf(payload);
       else if (kind === "notes") coverageRecords.push(decodeJson(payload));
@@ -48,6 +64,6 @@ export async function scanSegment(path: string): Promise<SegmentScan> {
     await reader?.close();
   }
   const sha256 = fileError === undefined && reader?.offset === reader?.size ? reader?.sha256 ?? "" : "";
-  const file = { name: basename(path), bytes: reader?.size ?? 0, sha256, entries };
+  const file = { name, bytes: reader?.size ?? 0, sha256, entries };
   return { file, header, coverageRecords, checkpoint, end, fileError };
 }

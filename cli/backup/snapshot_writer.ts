@@ -87,7 +87,7 @@ export class SnapshotWriter {
       const { type, ts } = parseFileName(name) ?? {};
       if (type !== "part" || ts !== this.#ts || this.#start === undefined) continue;
       signal.throwIfAborted();
-      const { file, header, end } = await scanSegment(join(directory, name));
+      const { file, header, end } = await scanSegment(directory, name);
       const isNext = header?.type === "part" && header.barrier === manifest.barrier &&
         header.index === this.parts.length && (header.previous ?? "") === this.#previous;
       if (!isNext || end === undefined || file.sha256 === "") continue;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Directories and off-site copies in format 2, written by 506cc425; see README.md.
+// Directories and off-site copies in formats 2 and 3, written by 506cc425 and f0aeb673; see README.md.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -12,11 +12,6 @@ import { Playground } from "../../src/playground/mod.ts";
 import { assertExit, historyIds, stateOf, upload } from "../helpers/backup_fixture.ts";
 import { temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 
-const fixture = (name: string): string =>
-  fileURLToPath(new URL(`backup_2_copies/data/${name}`, import.meta.url));
-const STATES: Record<string, { ts: string; state: string[] }> = JSON.parse(
-  readFileSync(fixture("states.json"), "utf8"),
-);
 const LONG_TIMEOUT = { timeout: 120_000 };
 
 async function restored(
@@ -27,67 +22,75 @@ async function restored(
   return await stateOf(client, "b/");
 }
 
-for (
-  const [name, states] of [["forked", ["continued", "lost"]], ["restarted", ["restarted", "lost"]]] as const
-) {
-  test(`506cc425: a ${name} copy has two histories, which restore separately`, LONG_TIMEOUT, async () => {
+for (const [commit, version] of [["506cc425", 2], ["f0aeb673", 3]]) {
+  const fixture = (name: string): string =>
+    fileURLToPath(new URL(`backup_${version}_copies/data/${name}`, import.meta.url));
+  const STATES: Record<string, { ts: string; state: string[] }> = JSON.parse(
+    readFileSync(fixture("states.json"), "utf8"),
+  );
+
+  for (
+    const [name, states] of [["forked", ["continued", "lost"]], ["restarted", ["restarted", "lost"]]] as const
+  ) {
+    test(`${commit}: a ${name} copy has two histories, which restore separately`, LONG_TIMEOUT, async () => {
+      await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
+      await using client = await connect(cluster, { timeoutMs: 60_000 });
+      assertExit(await tikv("backup", "verify", fixture(name)), 1, /has 2 histories/);
+      const latest = [fixture(name), "--until", "latest"];
+      assertExit(await tikv("--pd", cluster.pdAddresses.join(), "restore", ...latest), 2, /pass --history/);
+      for (const [index, id] of (await historyIds(fixture(name))).entries()) {
+        await tikvOk("backup", "verify", fixture(name), "--history", id);
+        const expected = STATES[states[index] ?? ""]?.state;
+        assert.deepEqual(await restored({ cluster, client }, ...latest, "--history", id), expected);
+      }
+    });
+  }
+
+  test(`${commit}: a copy with overlapping logs of one history needs no choice`, LONG_TIMEOUT, async () => {
     await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
     await using client = await connect(cluster, { timeoutMs: 60_000 });
-    assertExit(await tikv("backup", "verify", fixture(name)), 1, /has 2 histories/);
-    const latest = [fixture(name), "--until", "latest"];
-    assertExit(await tikv("--pd", cluster.pdAddresses.join(), "restore", ...latest), 2, /pass --history/);
-    for (const [index, id] of (await historyIds(fixture(name))).entries()) {
-      await tikvOk("backup", "verify", fixture(name), "--history", id);
-      const expected = STATES[states[index] ?? ""]?.state;
-      assert.deepEqual(await restored({ cluster, client }, ...latest, "--history", id), expected);
+    await tikvOk("backup", "verify", fixture("overlapping"));
+    for (const name of ["shared", "lost", "overlapping"]) {
+      const { ts, state } = STATES[name] ?? assert.fail();
+      assert.deepEqual(await restored({ cluster, client }, fixture("overlapping"), "--until", ts), state);
     }
   });
-}
 
-test("506cc425: a copy with overlapping logs of one history needs no choice", LONG_TIMEOUT, async () => {
-  await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
-  await using client = await connect(cluster, { timeoutMs: 60_000 });
-  await tikvOk("backup", "verify", fixture("overlapping"));
-  for (const name of ["shared", "lost", "overlapping"]) {
-    const { ts, state } = STATES[name] ?? assert.fail();
-    assert.deepEqual(await restored({ cluster, client }, fixture("overlapping"), "--until", ts), state);
-  }
-});
-
-test(
-  "506cc425: a killed backup continues in format 3, and its off-site copy stays whole",
-  LONG_TIMEOUT,
-  async () => {
-    await using file = await temporaryFiles();
-    await cp(fixture("cluster"), file("cluster"), { recursive: true });
-    for (const name of ["backup", "offsite"]) await upload(fixture("killed"), file(name));
-    await using cluster = await Playground.start({ dataDir: file("cluster"), dataMode: "txn", ports: {} });
-    await using client = await connect(cluster, { timeoutMs: 60_000 });
-    const expected = ["shared", "continued", "killed"].map((name) => STATES[name] ?? assert.fail());
-    for (const flags of [[], ["--snapshot"]]) {
-      await client.transaction((txn) => txn.put(`a/new${flags.length}`, "1"));
-      expected.push({ ts: String(await client.pd.timestamp()), state: await stateOf(client, "a/") });
-      const result = await tikv(
-        "--pd",
-        cluster.pdAddresses.join(),
-        "backup",
-        file("backup"),
-        "--once",
-        ...flags,
-      );
-      assertExit(result, 0, /^(?![^]*warning)/);
-      await upload(file("backup"), file("offsite"));
-    }
-    await rm(join(file("offsite"), "manifest.json"));
-    for (const directory of [file("backup"), file("offsite")]) {
-      assertExit(await tikv("backup", "verify", directory), 0, /^(?![^]*gap)/);
-      for (const { ts, state } of expected) {
-        assert.deepEqual(await restored({ cluster, client }, directory, "--until", ts), state);
+  test(
+    `${commit}: a killed backup continues in format 4, and its off-site copy stays whole`,
+    LONG_TIMEOUT,
+    async () => {
+      await using file = await temporaryFiles();
+      await cp(fixture("cluster"), file("cluster"), { recursive: true });
+      for (const name of ["backup", "offsite"]) await upload(fixture("killed"), file(name));
+      await using cluster = await Playground.start({ dataDir: file("cluster"), dataMode: "txn", ports: {} });
+      await using client = await connect(cluster, { timeoutMs: 60_000 });
+      const expected = ["shared", "continued", "killed"].map((name) => STATES[name] ?? assert.fail());
+      for (const flags of [[], ["--snapshot"]]) {
+        await client.transaction((txn) => txn.put(`a/new${flags.length}`, "1"));
+        expected.push({ ts: String(await client.pd.timestamp()), state: await stateOf(client, "a/") });
+        const result = await tikv(
+          "--pd",
+          cluster.pdAddresses.join(),
+          "backup",
+          file("backup"),
+          "--once",
+          ...flags,
+        );
+        assertExit(result, 0, /^(?![^]*warning)/);
+        await upload(file("backup"), file("offsite"));
       }
-    }
-    const { snapshots } = JSON.parse(await tikvOk("backup", "list", file("backup"), "--json"));
-    assert.deepEqual(snapshots.map(({ isChecked }: { isChecked: boolean }) => isChecked), [false, true]);
-    await tikvOk("backup", "prune", file("backup"), "--retain", "0s");
-    assertExit(await tikv("backup", "verify", file("backup")), 0, /^3 of 3 files/);
-  },
-);
+      for (const name of ["manifest.json", "manifest-4.json"]) await rm(join(file("offsite"), name));
+      for (const directory of [file("backup"), file("offsite")]) {
+        assertExit(await tikv("backup", "verify", directory), 0, /^(?![^]*gap)/);
+        for (const { ts, state } of expected) {
+          assert.deepEqual(await restored({ cluster, client }, directory, "--until", ts), state);
+        }
+      }
+      const { snapshots } = JSON.parse(await tikvOk("backup", "list", file("backup"), "--json"));
+      assert.deepEqual(snapshots.map(({ isChecked }: { isChecked: boolean }) => isChecked), [false, true]);
+      await tikvOk("backup", "prune", file("backup"), "--retain", "0s");
+      assertExit(await tikv("backup", "verify", file("backup")), 0, /^3 of 3 files/);
+    },
+  );
+}

@@ -13,8 +13,8 @@ import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts"
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import { type CliResult, temporaryFiles, tikv } from "./command_line.ts";
-import { cp, mkdir, readdir, readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { type Clock, systemClock } from "../../src/async/time/clock.ts";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 
@@ -171,17 +171,36 @@ export async function deleteRangeDirectly(client: Client, prefix: string): Promi
     .run();
 }
 
-/** Copies as the off-site recipe does: adds files, overwrites the mutable ones, and deletes none. */
+/** The names of the files in a directory and its subdirectories, except hidden ones. */
+export async function fileNamesIn(directory: string): Promise<string[]> {
+  const names: string[] = [];
+  for (const entry of await readdir(directory, { withFileTypes: true })) {
+    if (entry.name.startsWith(".")) continue;
+    if (!entry.isDirectory()) names.push(entry.name);
+    else {names.push(...(await fileNamesIn(join(directory, entry.name))).map((name) =>
+        `${entry.name}/${name}`
+      ));}
+  }
+  return names.sort();
+}
+
+/** Copies as `cp -r` does: adds and overwrites files, and deletes none. Starts again if a file is renamed. */
 export async function upload(
   directory: string,
   offsite: string,
   isCopied: (name: string) => boolean = () => true,
 ): Promise<void> {
   await mkdir(offsite, { recursive: true });
-  for (const name of (await readdir(directory)).sort()) {
-    if (name.startsWith(".") || !isCopied(name)) continue;
-    const force = !/^(?:log|snapshot).*\.tikvseg$/.test(name);
-    await cp(join(directory, name), join(offsite, name), { recursive: true, force });
+  const names = await fileNamesIn(directory);
+  try {
+    for (const name of names.filter(isCopied)) {
+      const content = await readFile(join(directory, name));
+      await mkdir(dirname(join(offsite, name)), { recursive: true });
+      await writeFile(join(offsite, name), content);
+    }
+  } catch (error) {
+    if ((await fileNamesIn(directory)).join() === names.join()) throw error;
+    await upload(directory, offsite, isCopied);
   }
 }
 

@@ -100,7 +100,7 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   }
   await using backup = await startCli([...fixture.connectArgs, "backup", directory]);
   await untilRestorable(directory, await fixture.write({ "a/0": "0" }), backup);
-  await shell("mkdir image && cp -p orders.backup/* image");
+  await shell("mkdir image && cp -p orders.backup/*.* image");
   let isWriting = true;
   const writer = (async (): Promise<void> => {
     for (let at = 0; isWriting; at++) {
@@ -116,6 +116,16 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
     for (let round = 0; round < 4; round++) {
       await untilRestorable(directory, await fixture.client.pd.timestamp(), backup);
       if (round === 1) copiedTs = await fixture.write({ "a/copied": "1" });
+      if (round === 2) {
+        await poll(
+          "a copy of the tail has the commit",
+          async () =>
+            (await readdir(directory)).some((name) =>
+              BigInt(/^tail-\d+-(\d+)/.exec(name)?.[1] ?? 0) >= copiedTs
+            ),
+          120_000,
+        );
+      }
       await shell(upload);
     }
   } finally {
@@ -127,7 +137,7 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   await rm(directory, { recursive: true });
   await rename(join(home, "image"), directory);
   for (const name of await readdir(directory)) {
-    if (/^(?:log|snapshot)-/.test(name)) await flipBit(join(directory, name), 0.5);
+    if (/^(?:log|snapshot|tail)-/.test(name)) await flipBit(join(directory, name), 0.5);
   }
   await shell(upload);
   // nor from an empty directory.
@@ -149,10 +159,12 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   assertExit(await tikv(...fixture.connectArgs, "backup", directory, "--once"), 0);
   assertExit(await tikv("backup", "verify", directory), 0);
 
-  // The last log of format 1 grew in place, so an existing copy can have only its beginning.
+  // The files of format 1 grew in place, so an existing copy can have only their beginnings.
   const format1 = join(home, "old.backup");
   await cp(join(ROOT, "tests/compat/backup_1/backup"), format1, { recursive: true });
-  await shell(`cp -r old.backup short && truncate -s 1 short/*.tikvlog && touch -t 202001010000 short/*
+  await cp(format1, join(home, "short"), { recursive: true });
+  assertExit(await tikv("backup", "rebuild", format1), 0);
+  await shell(`truncate -s 1 short/*.tikv* && touch -t 202001010000 short/*
     rclone copy short offsite:old
     ${upload.replaceAll("orders", "old")}
     rclone copy offsite:old fetched`);

@@ -173,7 +173,7 @@ const LIST_APPEND = testFiles("checkers/list_append_test.ts");
 const JSR_ROUTE = testFiles("pack/jsr_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
 const BACKUP = testFiles(
-  ...["accidents", "alarms", "files", "gaps", "histories", "outages"].map((what) =>
+  ...["accidents", "alarms", "copies", "files", "gaps", "histories", "outages"].map((what) =>
     `cli/backup/${what}_test.ts`
   ),
 );

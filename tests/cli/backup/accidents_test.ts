@@ -24,6 +24,7 @@ import {
   type CliProcess,
   delayedCommit,
   deleteRangeDirectly,
+  fileNamesIn,
   flipBit,
   historyIds,
   jumpingClock,
@@ -235,7 +236,7 @@ class Drill implements AsyncDisposable {
         async () => {
           const { logs } = await readManifest(this.#directory);
           const { name = "" } = logs.findLast(({ entries }) => entries > 0) ?? {};
-          const { coverageRecords } = await scanSegment(join(this.#directory, name));
+          const { coverageRecords } = await scanSegment(this.#directory, name);
           return coverageRecords.some(({ gaps }) => gaps.some(({ fromTs }) => fromTs === ts - 1n));
         },
       );
@@ -307,7 +308,14 @@ class Drill implements AsyncDisposable {
 
   /** Copies the directory off-site, and checks that the copy still restores what it did before. */
   async #upload({ isInterrupted = false } = {}): Promise<void> {
-    await upload(this.#directory, this.#offsite, () => !isInterrupted || this.#random.next() < 0.5);
+    // As in the off-site recipe, a damaged file must not replace its copy.
+    const existing = await fileNamesIn(this.#offsite).catch((): string[] => []);
+    const isNew = (name: string): boolean => name.startsWith("manifest") || !existing.includes(name);
+    await upload(
+      this.#directory,
+      this.#offsite,
+      (name) => isNew(name) && (!isInterrupted || this.#random.next() < 0.5),
+    );
     const ids = await historyIds(this.#offsite);
     if (this.#uploaded !== undefined) {
       const { ts, state } = this.#uploaded;
@@ -338,7 +346,7 @@ class Drill implements AsyncDisposable {
     await cp(directory, copy, { recursive: true });
     const names = await this.#fileNames();
     const [mutableFiles, sealedFiles] = [true, false].map((isMutable) =>
-      names.filter((name) => /^(?:tail|manifest)/.test(name) === isMutable)
+      names.filter((name) => /^(?:tail|live|manifest)/.test(name) === isMutable)
     );
     const corruptPath = join(copy, this.#pick(names));
     await this.#pick([
@@ -354,7 +362,7 @@ class Drill implements AsyncDisposable {
       // files.
       async () => {
         for (const name of mutableFiles ?? []) await rm(join(copy, name));
-        await upload(before, copy, (name) => /^(?:tail|manifest)/.test(name));
+        await upload(before, copy, (name) => /^(?:tail|live|manifest)/.test(name));
       },
       async () => {
         const earlierFiles = await readdir(before);
@@ -493,7 +501,7 @@ class Drill implements AsyncDisposable {
   }
 
   async #fileNames(): Promise<string[]> {
-    return (await readdir(this.#directory)).filter((name) => !name.startsWith(".")).sort();
+    return await fileNamesIn(this.#directory);
   }
 
   #randomInt(limit: number): number {

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { mkdir, readdir, rm, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { test } from "node:test";
 import { ChangeSorter } from "../../../cli/backup/restored_state.ts";
 import { filesOf } from "../../../cli/backup/manifest.ts";
@@ -158,7 +158,7 @@ test("a backup directory rejects another key range or a second process, and rete
   assertExit(await tikv(...connectArgs, "backup", directory), 3, /keys that begin with "r"/);
   assert.deepEqual(await readdir(directory), []);
   await mkdir(join(directory, "notes"));
-  assertExit(await fixture.backup(), 2, /contains "notes" but no manifest.json/);
+  assertExit(await fixture.backup(), 2, /contains "notes" but no backup/);
   await rm(join(directory, "notes"), { recursive: true });
   const first = await fixture.write({ "a/1": "1" });
   const options = ["--prefix", "a/", "--snapshot-every", "1s", "--retain", "1s"];
@@ -182,7 +182,7 @@ test("a backup directory rejects another key range or a second process, and rete
   const { snapshots, logs, checkpointTs } = await readManifest(directory);
   assert.deepEqual(
     (await readdir(directory)).sort(),
-    [...filesOf({ snapshots, logs }).map(({ name }) => name), "manifest.json", "notes"].sort(),
+    [...filesOf({ snapshots, logs }).map(({ name }) => name), "manifest-4.json", "notes"].sort(),
   );
   assert.ok(logs.every(({ toTs }) => toTs > ts));
   assertExit(await fixture.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
@@ -205,10 +205,14 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   const { pendingTs = assert.fail() } = await readManifest(directory);
   const part = partName(pendingTs, 0);
   const unfinishedPath = join(directory, `.${part}.new`);
-  await until(async () => (await scanSegment(unfinishedPath)).file.entries > 0, "a page is written", 120_000);
+  await until(
+    async () => (await scanSegment(directory, basename(unfinishedPath))).file.entries > 0,
+    "a page is written",
+    120_000,
+  );
   await stoppedBackup.kill("SIGTERM");
   const savedName = (await readdir(directory)).find((name) => name.startsWith("snapshot-")) ?? assert.fail();
-  const { file: savedFile } = await scanSegment(join(directory, savedName));
+  const { file: savedFile } = await scanSegment(directory, savedName);
   assert.ok(savedFile.entries > 0);
   const { hits } = rule;
   await using killedBackup = await startCli(command);
@@ -287,7 +291,7 @@ test("restore warns of indexes, expiry entries and queues created after the firs
   await fixture.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
   const allWarnings = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;
   assertExit(await fixture.backup(), 0, /"index\/a\/" are not backed up/);
-  await rm(join(fixture.directory, "manifest.json"));
+  await rm(join(fixture.directory, "manifest-4.json"));
   assertExit(
     await tikv(...target.connectArgs, "restore", fixture.directory, "--until", "latest"),
     0,

@@ -62,7 +62,7 @@ test("a missing or corrupt file is reported before anything is written", async (
   assert.deepEqual(await stateOf(fixture.client, "b/"), []);
 
   // A torn write at the end of the tail file is not corruption, nor is a manifest with CRLF, a BOM or UTF-16.
-  const manifestPath = join(directory, "manifest.json");
+  const manifestPath = join(directory, "manifest-4.json");
   const text = (await readFile(manifestPath, "utf8")).replaceAll("\n", "\r\n");
   const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
   await appendFile(tail, "torn");
@@ -127,7 +127,8 @@ test("a corrupt or missing manifest is rebuilt from the files", async () => {
   await using file = await temporaryFiles();
   const directory = file("backup");
   await cp(join(FIXTURES, "backup_2/backup"), directory, { recursive: true });
-  const path = join(directory, "manifest.json");
+  await tikvOk("backup", "rebuild", directory);
+  const path = join(directory, "manifest-4.json");
   const listing = await tikvOk("backup", "list", directory, "--json");
   for (
     const [corrupt, code] of [[() => flipBit(path, 0.5), 1], [() => writeFile(path, "null"), 1], [
@@ -137,7 +138,11 @@ test("a corrupt or missing manifest is rebuilt from the files", async () => {
   ) {
     await corrupt();
     assert.deepEqual(JSON.parse(await tikvOk("backup", "list", directory, "--json")), JSON.parse(listing));
-    assertExit(await tikv("backup", "verify", directory), code, /manifest.json.*backup rebuild/);
+    assertExit(
+      await tikv("backup", "verify", directory),
+      code,
+      code === 0 ? /^(?![^]*warning)/ : /manifest-4.json.*backup rebuild/,
+    );
     await tikvOk("backup", "rebuild", directory);
     assertExit(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
   }
@@ -148,7 +153,7 @@ test("format 1 files stay restorable after the upgraded manifest is lost", async
   const directory = file("backup");
   await cp(join(FIXTURES, "backup_1/backup"), directory, { recursive: true });
   const windows = await tikvOk("backup", "rebuild", directory);
-  await rm(join(directory, "manifest.json"));
+  await rm(join(directory, "manifest-4.json"));
   assert.equal((await tikvOk("backup", "verify", directory)).split("\n").at(-1), windows);
   await tikvOk("backup", "prune", directory, "--retain", "0s");
   assertExit(await tikv("backup", "verify", directory), 0, /^3 of 3 files/);
@@ -169,7 +174,7 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
       for (const tail of copies) {
         await rm(copy, { recursive: true, force: true });
         await cp(baseCopy, copy, { recursive: true });
-        await cp(join(manifest, "manifest.json"), join(copy, "manifest.json"));
+        await cp(join(manifest, "manifest-4.json"), join(copy, "manifest-4.json"));
         await rm(join(copy, await tailIn(copy)));
         await cp(join(tail, await tailIn(tail)), join(copy, await tailIn(tail)));
         await tikvOk("backup", "verify", copy);
@@ -193,7 +198,7 @@ test("backup runs without new changes add no files and never modify sealed files
   await using fixture = await startBackupFixture();
   const contents = async (): Promise<unknown> => {
     const names = (await readdir(fixture.directory)).filter((name) =>
-      !isTail(name) && name !== "manifest.json"
+      !isTail(name) && name !== "manifest-4.json"
     )
       .sort();
     return await Promise.all(
@@ -272,9 +277,12 @@ test("a running backup replaces a lost snapshot, and fails if its tail file is d
   assertExit(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
   await until(async () => (await readManifest(directory)).snapshots.length > 1, "a new snapshot", 120_000);
   await untilRestorable(directory, await fixture.write({ "a/2": "2" }), cli);
-  await rm(join(directory, await tailIn(directory)));
+  await until(
+    () => rm(join(directory, "live"), { recursive: true }).then(() => true, () => false),
+    "the tail is deleted",
+  );
   assert.equal(await cli.exited, 3);
-  assert.match(cli.output, /tail.* was deleted or modified/);
+  assert.match(cli.output, /live.* was deleted or modified/);
   assertExit(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);
   assertExit(await fixture.backup(), 0);
   assertExit(await fixture.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);

@@ -96,7 +96,7 @@ test("a snapshot that differs from the replayed log creates a gap, even without 
   const ts = await fixture.write({ "a/keep": "2" });
   await deleteRangeDirectly(fixture.client, "a/gone");
   assertExit(await fixture.backup("--snapshot-every", "1s"), 0, /1 missing \(first: a\/gone\)/);
-  await rm(join(fixture.directory, "manifest.json"));
+  await rm(join(fixture.directory, "manifest-4.json"));
   await assertGap(fixture, ts, /a snapshot differed/);
   assert.deepEqual(await restoreAndRead(fixture, ts, "--ignore-gaps"), ["gone=31", "keep=32"]);
   assert.deepEqual(await restoreAndRead(fixture, "latest"), ["keep=32"]);

@@ -76,7 +76,7 @@ async function forEachInterruption(
 ): Promise<void> {
   const known = await readdir(offsite);
   const names = (await readdir(directory)).filter((name) =>
-    !known.includes(name) || name === "manifest.json"
+    !known.includes(name) || name === "manifest-4.json"
   );
   for (let subset = 0; subset < 2 ** names.length; subset++) {
     const [copy, copied] = [`${offsite}.partial`, names.filter((_, index) => subset >> index & 1)];
