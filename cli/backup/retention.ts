@@ -53,15 +53,28 @@ export class Retention {
   #oldestRetainedSnapshot(): SnapshotFile | undefined {
     const { manifest } = this.#backup;
     const { snapshots, logs: [log], checkpointTs } = manifest;
-    const oldest = snapshots.findLast(({ ts, createdMs = physicalMsOf(ts) }) =>
+    const agesMs = localAgesOf(snapshots);
+    const oldest = snapshots.findLast(({ ts }, index) =>
       ts <= checkpointTs && physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#retentionMs &&
-      Math.max(0, Date.now() - createdMs) >= this.#retentionMs &&
+      (agesMs[index] ?? 0) >= this.#retentionMs &&
       !this.corruptSnapshots.has(ts) && gapsAfter(manifest, ts).every(({ fromTs }) => fromTs >= ts)
     );
     if (oldest === undefined) return undefined;
     const hasOlderLog = log !== undefined && log !== tailOf(manifest) && log.toTs <= oldest.ts;
     return oldest !== snapshots[0] || hasOlderLog ? oldest : undefined;
   }
+}
+
+/**
+ * The ages of snapshots by the local clock. None is older than an earlier one, even if the clock was set back
+ * when it was taken. A time in the future bounds no other snapshot, or it would suspend retention until then.
+ */
+function localAgesOf(snapshots: readonly SnapshotFile[]): number[] {
+  let minAgeMs = Infinity;
+  return snapshots.map(({ ts, createdMs = physicalMsOf(ts) }) => {
+    const ageMs = Date.now() - createdMs;
+    return ageMs < 0 ? 0 : minAgeMs = Math.min(minAgeMs, ageMs);
+  });
 }
 
 /** The snapshot at `ts` and everything after it. */

@@ -177,9 +177,9 @@ export async function fileNamesIn(directory: string): Promise<string[]> {
   for (const entry of await readdir(directory, { withFileTypes: true })) {
     if (entry.name.startsWith(".")) continue;
     if (!entry.isDirectory()) names.push(entry.name);
-    else {names.push(...(await fileNamesIn(join(directory, entry.name))).map((name) =>
-        `${entry.name}/${name}`
-      ));}
+    else {for (const name of await fileNamesIn(join(directory, entry.name))) {
+        names.push(`${entry.name}/${name}`);
+      }}
   }
   return names.sort();
 }
@@ -209,10 +209,18 @@ export async function historyIds(directory: string): Promise<string[]> {
   return (await readHistories(directory)).map(({ id }) => id);
 }
 
-/** A clock for a playground's PD, whose wall time can jump. */
+/** A clock for a playground's PD, whose wall time can jump, and ignores {@linkcode shiftHostClock}. */
 export function jumpingClock(): Clock & { offsetMs: number } {
-  const clock = { ...systemClock, offsetMs: 0, wallNow: (): number => Date.now() + clock.offsetMs };
+  const { now } = Date;
+  const clock = { ...systemClock, offsetMs: 0, wallNow: (): number => now() + clock.offsetMs };
   return clock;
+}
+
+/** Shifts the wall clock of the commands that run in this process. */
+export function shiftHostClock(offsetMs: number): Disposable {
+  const { now } = Date;
+  Date.now = () => now() + offsetMs;
+  return { [Symbol.dispose]: () => void (Date.now = now) };
 }
 
 /** Flips one bit of a file, at a fraction of its length. */

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Injects cluster, process, clock and file faults in random order. Every restore, also from an off-site copy,
-// must match a model or fail with an error that explains why. Runs on the playground, or on the TiKV in
-// TIKV_CLUSTER_DIR, whose servers it restarts and whose clock it advances by hours.
+// must match a model or fail with an error that explains why. The one exception is a copy that has no file from
+// after a silent loss was detected: it must report the time as unconfirmed. Runs on the playground, or on the
+// TiKV in TIKV_CLUSTER_DIR, whose servers it restarts and whose clock it advances by hours.
 // TIKV_SEED sets the seed, and TIKV_BACKUP_ROUNDS how often each fault is injected.
 
 import assert from "node:assert/strict";
@@ -29,6 +30,7 @@ import {
   historyIds,
   jumpingClock,
   readManifest,
+  shiftHostClock,
   startCli,
   stateOf,
   untilRestorable,
@@ -41,6 +43,7 @@ const PREFIX = "accident/";
 const CAUSE =
   /is in a gap[^]*(?:The log has a gap|missing|damaged)|is outside the|is missing|is damaged|no complete snap/;
 const HOUR_MS = 3_600_000;
+const MONTH_MS = 720 * HOUR_MS;
 
 type State = Map<string, string>;
 
@@ -56,10 +59,10 @@ class Model {
     this.#events.sort((a, b) => Number(a.toTs - b.toTs));
   }
 
-  /** Returns a model with the events up to `ts`. */
-  fork(ts: Timestamp): Model {
+  /** Returns a model with the events whose end satisfies `isKept`. */
+  filter(isKept: (toTs: Timestamp) => boolean): Model {
     const model = new Model();
-    model.#events.push(...this.#events.filter(({ toTs }) => toTs <= ts));
+    model.#events.push(...this.#events.filter(({ toTs }) => isKept(toTs)));
     return model;
   }
 
@@ -96,6 +99,8 @@ interface Source {
   stop(): Promise<void>;
   /** Makes PD's clock jump forward to `ts`. */
   setClock(ts: Timestamp): Promise<void>;
+  /** Puts PD's wall clock behind `nowTs`, so that the physical time of its timestamps stands still. */
+  setClockBack(nowTs: Timestamp): Promise<void>;
 }
 
 function createSource(dataDir: string): Source {
@@ -109,6 +114,7 @@ function createSource(dataDir: string): Source {
         (cluster = await Playground.start({ dataDir, clock, dataMode: "txn", ports: {} })).pdAddresses,
       stop: async () => await cluster?.close(),
       setClock: (ts) => Promise.resolve(void (clock.offsetMs = physicalMsOf(ts) - Date.now())),
+      setClockBack: () => Promise.resolve(void (clock.offsetMs -= HOUR_MS)),
     };
   }
   const cluster = new LocalCluster(FOLDER);
@@ -129,11 +135,15 @@ function createSource(dataDir: string): Source {
       const response = await fetch(url, { method: "POST", body: JSON.stringify({ tso: String(ts) }) });
       assert.equal(response.status, 200, await response.text());
     },
+    // PD sees only that its last timestamp is ahead of the wall clock (`UpdateTimestamp` in pkg/tso/tso.go).
+    setClockBack(nowTs): Promise<void> {
+      return this.setClock(nowTs + timestampOf(HOUR_MS) as Timestamp);
+    },
   };
 }
 
 class Drill implements AsyncDisposable {
-  readonly outcomes = { exact: 0, rejected: 0, chosen: 0 };
+  readonly outcomes = { exact: 0, rejected: 0, chosen: 0, unconfirmed: 0 };
   readonly #random = new SeededRandom(Number(SEED));
   #model = new Model();
   /** The histories that ended when an image was put back. Only the off-site copy still has them. */
@@ -141,6 +151,10 @@ class Drill implements AsyncDisposable {
   readonly #offsite: string;
   /** A state that the off-site copy has restored, and that later uploads must not destroy. */
   #uploaded: { readonly ts: bigint; readonly state: readonly string[] } | undefined;
+  /** The files with a flipped bit. No name can protect a copy from these. */
+  readonly #damagedNames = new Set<string>();
+  /** A change that the log missed in the current fault, and the files that existed once that was detected. */
+  #loss: { readonly ts: Timestamp; readonly names: readonly string[] } | undefined;
   readonly #source: Source;
   readonly #directory: string;
   #connection: { readonly client: Client; readonly at: readonly string[] } | undefined;
@@ -177,9 +191,10 @@ class Drill implements AsyncDisposable {
         await this.#write();
         await this.#catchUp();
         await this.#audit();
-        // Without the record of their gap, these faults are in the unconfirmed time of a copy.
-        if (!/another client|late commit/.test(name)) await this.#upload({ isInterrupted: true });
-        await this.#upload();
+        await this.#upload({ isInterrupted: true });
+        if (this.#loss !== undefined) await this.#restore(this.#offsite, this.#loss.ts);
+        this.#loss = undefined;
+        await this.#upload({ isPlain: this.#pick([true, false]) });
         await rm(`${this.#directory}.before`, { recursive: true });
       } catch (cause) {
         throw new Error(`After "${name}"`, { cause });
@@ -191,11 +206,22 @@ class Drill implements AsyncDisposable {
   }
 
   readonly #faults: Record<string, () => Promise<void>> = {
-    "kill": async () => {
-      await using cli = await this.#start("--snapshot-every", "1s");
-      await untilRestorable(this.#directory, await this.#write(), cli);
+    "kill, and an image of the running backup put back": async () => {
+      const [directory, image] = [this.#directory, `${this.#directory}.running`];
+      await using cli = await this.#start(...this.#pick([[], ["--snapshot-every", "1s"]]));
+      await untilRestorable(directory, await this.#write(), cli);
+      await upload(directory, image);
+      await untilRestorable(directory, await this.#write(), cli);
       await this.#write();
       await delay(this.#random.next() * 1_500);
+      await cli.kill();
+      await this.#restore(directory, "latest");
+      await this.#upload();
+      // In place, because an image keeps the directory's inode.
+      for (const name of await readdir(directory)) await rm(join(directory, name), { recursive: true });
+      await upload(image, directory);
+      await rm(image, { recursive: true });
+      await this.#upload();
     },
     "full disk": async () => {
       await this.#write(4_000);
@@ -206,8 +232,11 @@ class Drill implements AsyncDisposable {
       );
       assert.equal(await cli.exited, 3, cli.output);
     },
-    "bit flip": async () =>
-      await flipBit(join(this.#directory, this.#pick(await this.#fileNames())), this.#random.next()),
+    "bit flip": async () => {
+      const name = this.#pick(await this.#fileNames());
+      await flipBit(join(this.#directory, name), this.#random.next());
+      if (!name.startsWith("manifest")) this.#damagedNames.add(name);
+    },
     "range deletion past a stopped backup": () => this.#deleteRange({ ignoreBackups: true }),
     "range deletion with a stopped backup": () => this.#deleteRange({}),
     "range deletion with a running backup": async () => {
@@ -219,8 +248,9 @@ class Drill implements AsyncDisposable {
     },
     "range deletion by another client": async () => {
       // Only the next snapshot can detect this deletion.
-      await this.#delete((prefix) => deleteRangeDirectly(this.#client, prefix));
+      const ts = await this.#delete((prefix) => deleteRangeDirectly(this.#client, prefix));
       await this.#catchUp("--snapshot");
+      this.#loss = { ts, names: await this.#fileNames() };
     },
     "late commit": async () => {
       await using cli = await this.#start();
@@ -240,6 +270,7 @@ class Drill implements AsyncDisposable {
           return coverageRecords.some(({ gaps }) => gaps.some(({ fromTs }) => fromTs === ts - 1n));
         },
       );
+      this.#loss = { ts, names: await this.#fileNames() };
     },
     "source put back from a disk copy": async () => {
       const savedState = this.#model.stateAt(await this.#client.pd.timestamp());
@@ -250,10 +281,14 @@ class Drill implements AsyncDisposable {
       });
     },
     "source and directory put back from one image": async () => {
+      // The image has the open tail of a running backup.
+      await using cli = await this.#start();
+      await untilRestorable(this.#directory, await this.#write(), cli);
+      await cli.kill();
       const imageTs = await this.#client.pd.timestamp();
       const [endTs] = await this.#putImageBack([this.#directory]);
       this.#abandonedModels.push({ model: this.#model, endTs });
-      this.#model = this.#model.fork(imageTs);
+      this.#model = this.#model.filter((ts) => ts <= imageTs);
       await this.#upload();
     },
     "directory lost, and a new backup started": async () => {
@@ -272,13 +307,27 @@ class Drill implements AsyncDisposable {
       assertExit(await tikv("backup", "rebuild", this.#directory, "--history", id), 0);
       await rm(join(this.#directory, "set-aside"), { recursive: true, force: true });
     },
-    "PD's clock jumps forward": async () => {
+    "PD's clock jumps backward, then forward": async () => {
       const oldestTs = (await readManifest(this.#directory)).snapshots[0]?.ts;
+      await this.#source.setClockBack(await this.#client.pd.timestamp());
+      await this.#write();
       await this.#catchUp("--snapshot");
       await this.#source.setClock(await this.#client.pd.timestamp() + timestampOf(2 * HOUR_MS) as Timestamp);
       await this.#catchUp("--retain", "1h");
       assert.equal((await readManifest(this.#directory)).snapshots[0]?.ts, oldestTs);
       assertExit(await tikv("backup", "status", this.#directory), 1, /in the future/);
+    },
+    "the host's clock jumps backward, then forward": async () => {
+      const oldestTs = (await readManifest(this.#directory)).snapshots[0]?.ts;
+      for (
+        const [offsetMs, alarm] of [[-MONTH_MS, /in the future/], [MONTH_MS, /exceeds --max-lag/]] as const
+      ) {
+        using _clock = shiftHostClock(offsetMs);
+        await this.#write();
+        await this.#catchUp("--retain", "7d", ...offsetMs < 0 ? ["--snapshot"] : []);
+        assert.equal((await readManifest(this.#directory)).snapshots[0]?.ts, oldestTs);
+        assertExit(await tikv("backup", "status", this.#directory, "--max-lag", "1h"), 1, alarm);
+      }
     },
   };
 
@@ -306,15 +355,21 @@ class Drill implements AsyncDisposable {
     return [fromTs, toTs];
   }
 
-  /** Copies the directory off-site, and checks that the copy still restores what it did before. */
-  async #upload({ isInterrupted = false } = {}): Promise<void> {
-    // As in the off-site recipe, a damaged file must not replace its copy.
+  /**
+   * Copies the directory off-site, and checks that the copy still restores what it did before. A plain copy
+   * overwrites files; the other kind is the off-site recipe.
+   */
+  async #upload({ isInterrupted = false, isPlain = true } = {}): Promise<void> {
     const existing = await fileNamesIn(this.#offsite).catch((): string[] => []);
-    const isNew = (name: string): boolean => name.startsWith("manifest") || !existing.includes(name);
+    const isCopied = (name: string): boolean =>
+      existing.includes(name)
+        ? isPlain && !this.#damagedNames.has(name)
+        : isPlain || !/^(?:live|manifest)/.test(name);
+    const share = isInterrupted ? this.#pick([0.2, 0.5]) : 1;
     await upload(
       this.#directory,
       this.#offsite,
-      (name) => isNew(name) && (!isInterrupted || this.#random.next() < 0.5),
+      (name) => isCopied(name) && this.#random.next() < share,
     );
     const ids = await historyIds(this.#offsite);
     if (this.#uploaded !== undefined) {
@@ -415,9 +470,23 @@ class Drill implements AsyncDisposable {
     const models = directory === this.#offsite
       ? this.#abandonedModels.filter(({ endTs }) => ts <= endTs)
       : [];
+    if (directory === this.#offsite && await this.#isUnawareOfLoss(state, ts)) {
+      assert.match(result.err, /no later snapshot has confirmed this time/);
+      this.outcomes.unconfirmed++;
+      return { ts, state };
+    }
     if (!models.some(({ model }) => model.matches(state, ts))) this.#model.assertEqual(state, ts);
     this.outcomes.exact++;
     return { ts, state };
+  }
+
+  /** Whether a state lacks only the current loss, and no file from after its detection is off-site. */
+  async #isUnawareOfLoss(state: readonly string[], ts: bigint): Promise<boolean> {
+    const loss = this.#loss;
+    if (loss === undefined || this.#model.matches(state, ts)) return false;
+    const laterNames = (await this.#fileNames()).filter((name) => !loss.names.includes(name));
+    return this.#model.filter((toTs) => toTs !== loss.ts).matches(state, ts) &&
+      !(await fileNamesIn(this.#offsite)).some((name) => laterNames.includes(name));
   }
 
   /**
@@ -464,9 +533,9 @@ class Drill implements AsyncDisposable {
     return ts;
   }
 
-  #deleteRange(options: { readonly ignoreBackups?: boolean }): Promise<void> {
+  async #deleteRange(options: { readonly ignoreBackups?: boolean }): Promise<void> {
     const method = this.#pick(["delete", "destroy"] as const);
-    return this.#delete(async (prefix) => {
+    await this.#delete(async (prefix) => {
       await this.#client.ranges[method]({ prefix }, options).catch(async (error) => {
         if (!TikvError.is(error) || error.kind !== "misuse") throw error;
         await this.#catchUp();
@@ -475,13 +544,16 @@ class Drill implements AsyncDisposable {
     });
   }
 
-  async #delete(remove: (prefix: string) => Promise<void>): Promise<void> {
+  /** Returns a timestamp just after the deletion. */
+  async #delete(remove: (prefix: string) => Promise<void>): Promise<Timestamp> {
     const group = `${this.#randomInt(3)}/`;
     const fromTs = await this.#client.pd.timestamp();
     await remove(PREFIX + group);
-    this.#model.add([fromTs, await this.#client.pd.timestamp()], (state) => {
+    const toTs = await this.#client.pd.timestamp();
+    this.#model.add([fromTs, toTs], (state) => {
       for (const key of state.keys()) if (key.startsWith(group)) state.delete(key);
     });
+    return toTs;
   }
 
   async #connect(): Promise<void> {
@@ -530,8 +602,11 @@ test(
     await using file = await temporaryFiles();
     await using drill = new Drill(file);
     await drill.run(Number(ROUNDS));
-    const { exact, rejected, chosen } = drill.outcomes;
-    t.diagnostic(`${exact} exact restores, ${rejected} rejected, ${chosen} of them for a choice of history`);
+    const { exact, rejected, chosen, unconfirmed } = drill.outcomes;
+    t.diagnostic(
+      `${exact} exact restores, ${unconfirmed} inexact and unconfirmed, ${rejected} rejected, ` +
+        `${chosen} of them for a choice of history`,
+    );
     assert.ok(exact > 20 && rejected > 0);
   },
 );
