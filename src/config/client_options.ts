@@ -121,7 +121,8 @@ export interface Version2Weights {
 export interface GcScheduleOptions {
   /**
    * Milliseconds of MVCC history to keep. Older transactions are aborted. The safe point is not per client,
-   * so the smallest value among a cluster's clients applies to all of them.
+   * so the smallest value among a cluster's clients applies to all of them. If PD's clock is over a minute
+   * ahead, it counts from the local clock, with a warning.
    */
   readonly keepMs: number;
   /**

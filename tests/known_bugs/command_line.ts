@@ -70,4 +70,19 @@ export const COMMAND_LINE: readonly KnownBug[] = [
       failure: "pass --snapshot to continue after a gap",
     },
   },
+  {
+    name: "gc-trusts-clock-jump",
+    effect: "After PD's clock jumps forward, GC collects history that is younger than the retention period",
+    from: "f0aeb673",
+    patches: [{
+      file: "src/admin/gc/collect.ts",
+      text: "if (gcTarget.keepMs > 0 && leadMs > MAX_CLOCK_LEAD_MS) {",
+      replacement: "if (false) {",
+    }],
+    caughtBy: {
+      file: "tests/protocol/admin/gc_test.ts",
+      filter: "after PD's clock jumps forward",
+      failure: "safePoint < ts",
+    },
+  },
 ];

@@ -41,7 +41,10 @@ import type { AdminContext } from "../context.ts";
 
 /** A GC target given as a retention period. */
 export interface GcRetention {
-  /** The retention period in milliseconds, measured in TSO physical time. */
+  /**
+   * The retention period in milliseconds, measured in TSO physical time. If that is over a minute ahead of the
+   * local clock, a period above 0 counts from the local clock, with a warning.
+   */
   readonly keepMs: number;
 }
 
@@ -86,7 +89,7 @@ export interface GcProgress {
 export interface GcResult {
   /** The new safe point: the target, or an earlier timestamp if a barrier blocked it. */
   readonly safePoint: Timestamp;
-  /** Describes what blocked the safe point, such as a backup's GC barrier. */
+  /** Describes what blocked the safe point, such as a backup's GC barrier or the local clock. */
   readonly blocker: string | undefined;
   /** The number of locks resolved. */
   readonly locks: number;
@@ -127,7 +130,7 @@ export async function collectGarbage(
       // After a forward jump of PD's clock, recent history would look old.
       if (gcTarget.keepMs > 0 && leadMs > MAX_CLOCK_LEAD_MS) {
         nowMs -= leadMs;
-        clockBlocker = `the local clock, which is ${Math.round(leadMs / 1_000)} s behind PD's`;
+        clockBlocker = `${CLOCK_BLOCKER}, which is ${Math.round(leadMs / 1_000)} s behind PD's`;
         session.settings.observe({ type: "warning", message: `GC is limited by ${clockBlocker}` });
       }
       const keptTs = timestampOf(BigInt(Math.max(1, Math.floor(nowMs - gcTarget.keepMs))), 0n);
@@ -292,6 +295,8 @@ const UNIFIED_GC_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y
  */
 const MAX_EXPIRED_BARRIERS = 32;
 const MAX_CLOCK_LEAD_MS = 60_000;
+/** The start of `blocker` when PD's clock is too far ahead. */
+export const CLOCK_BLOCKER = "the local clock";
 const DELETE_CONCURRENCY = 16;
 
 const ACTION_TEXT = "collect garbage up to";

@@ -8,7 +8,7 @@ import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
 import type { Pd } from "../../pd/client.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
-import type { GcOptions, GcResult, GcRetention } from "./collect.ts";
+import { CLOCK_BLOCKER, type GcOptions, type GcResult, type GcRetention } from "./collect.ts";
 
 export interface GcClient {
   readonly pd: Pd;
@@ -65,13 +65,10 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
       const startedAt = clock.now();
       const result = await client.gc({ keepMs }, { waitMs, signal });
       delayMs = Math.max(0, everyMs - (clock.now() - startedAt)) + jitterMs;
-      if (result.blocker !== undefined) {
+      // `gc()` has already warned about the clock.
+      if (result.blocker !== undefined && !result.blocker.startsWith(CLOCK_BLOCKER)) {
         const time = new Date(physicalMsOf(result.safePoint)).toISOString();
-        schedule.warn(
-          `Scheduled GC is blocked at ${time} by ${
-            result.blocker.startsWith("the local") ? "" : "a GC barrier: "
-          }${result.blocker}`,
-        );
+        schedule.warn(`Scheduled GC is blocked at ${time} by a GC barrier: ${result.blocker}`);
       }
       await schedule.onCollected?.(result);
     } catch (cause) {

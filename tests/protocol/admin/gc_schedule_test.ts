@@ -107,6 +107,14 @@ for (const version of ["8.5", "latest"] as const) {
     }));
 }
 
+test("a scheduled run warns once if PD's clock is ahead", () =>
+  withFixture({}, async ({ cluster, warnings, open, advanceMinutes }) => {
+    cluster.jumpTso(120 * MINUTE);
+    await open({ gcSchedule: GC_SCHEDULE });
+    await advanceMinutes(5);
+    assert.deepEqual(warnings, ["GC is limited by the local clock, which is 7200 s behind PD's"]);
+  }));
+
 test("scheduled GC is skipped if TiDB manages the safe point", async () => {
   const version = "/tidb/ddl/global_schema_version";
   const cases = [
