@@ -11,7 +11,7 @@ import { createGunzip } from "node:zlib";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { UsageError } from "../args/arguments.ts";
 import { quoteForMessage } from "./encoding.ts";
-import { findUtf8Text } from "./utf8_text.ts";
+import { findUtf8Text, searchUtf8Text, type Utf8Search, withinMs } from "./utf8_text.ts";
 
 /** A 1-based line and column. Columns count characters. */
 export interface TextPosition {
@@ -96,7 +96,8 @@ export async function* decodeText(
       yield* decodeText(gunzipChunks(prependChunk(firstChunk, chunks)), encoding, { onWarning });
     } else yield* decodeChunks(firstChunk, chunks, { requestedEncoding: encoding, onWarning });
   } finally {
-    await chunks.return?.();
+    // This waits for a read that the search for UTF-8 has abandoned.
+    await withinMs(CLOSE_TIMEOUT_MS, chunks.return?.());
   }
 }
 
@@ -150,8 +151,12 @@ async function* decodeChunks(
       const validLength = validPrefixLength(bytes, encoding);
       yield createDecoder(encoding).decode(bytes.subarray(0, validLength));
       const { encoding: name } = decoder;
-      utf8Text = name === "utf-8" ? utf8Text ?? findUtf8Text(bytes) : undefined;
-      throw new InputError(describeInvalidBytes(bytes.subarray(validLength), name, { origin, utf8Text }));
+      const search = name !== "utf-8" || origin === "file"
+        ? { utf8Text: undefined, isComplete: false }
+        : utf8Text === undefined
+        ? await searchUtf8Text(undecodedBytes, chunks)
+        : { utf8Text, isComplete: true };
+      throw new InputError(describeInvalidBytes(bytes.subarray(validLength), name, { origin, ...search }));
     }
     if (utf8Text === undefined && isLegacy && onWarning !== undefined) {
       // In a multi-byte encoding, single words are often valid UTF-8 by chance.
@@ -266,23 +271,21 @@ function isDecodable(bytes: Uint8Array, encoding: string): boolean {
   }
 }
 
-interface EncodingEvidence {
+interface EncodingEvidence extends Utf8Search {
   /** What selected the encoding. */
   readonly origin: "file" | "option" | "default";
-  /** Non-ASCII text in the input that is valid UTF-8. */
-  readonly utf8Text: string | undefined;
 }
 
 function describeInvalidBytes(
   bytes: Uint8Array,
   encoding: string,
-  { origin, utf8Text }: EncodingEvidence,
+  { origin, utf8Text, isComplete }: EncodingEvidence,
 ): string {
   const hexBytes = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
     " ",
   );
   const message = `the bytes ${hexBytes} are not valid ${encoding.toUpperCase()}`;
-  if (utf8Text !== undefined && origin !== "file") {
+  if (utf8Text !== undefined) {
     return `${message}, but ${
       quoteForMessage(utf8Text)
     } is: if that text is right, the file mixes encodings and ` +
@@ -294,6 +297,10 @@ function describeInvalidBytes(
   if (origin === "file" || encoding !== "utf-8") {
     return `${message}, with which the file begins: it is damaged, or two files in one`;
   }
+  if (!isComplete) {
+    return `${message}, and the rest was not checked: convert the invalid lines to UTF-8, or pass --encoding ` +
+      "if you know that all lines are in one other encoding";
+  }
   return `${message}, expected UTF-8 or UTF-16; if all of it was saved by an older Excel or Notepad, pass ` +
     "--encoding windows-1252 (or the code page of its country)";
 }
@@ -302,6 +309,7 @@ const CHUNK_BYTES = 1 << 18;
 const MAX_UNDECODED_BYTES = 16 << 20;
 const PROBE_BYTES = 4_096;
 const MIN_ZERO_BYTES = 4;
+const CLOSE_TIMEOUT_MS = 500;
 
 const BOMS: readonly { readonly bytes: readonly number[]; readonly encoding: string }[] = [
   { bytes: [0xef, 0xbb, 0xbf], encoding: "utf-8" },

@@ -79,6 +79,26 @@ test("decodeText() reads a legacy code page only with an explicit encoding", asy
   assert.equal(await read(korean, "euc-kr"), "꾈 객");
 });
 
+test("decodeText() advises a code page only if no later chunk has UTF-8", async () => {
+  const legacy = Buffer.from(`Jos\xe9\n${"x\n".repeat(5_000)}`, "latin1");
+  await assert.rejects(read(legacy), /pass --encoding windows-1252/);
+  for (let padding = 0; padding < 7; padding++) {
+    const mixed = Buffer.concat([legacy, Buffer.from(`${" ".repeat(padding)}€`)]);
+    for (const bytes of [mixed, gzipSync(mixed)]) await assert.rejects(read(bytes), /but "€" is/);
+  }
+  // The rest of an input that fails or stalls is unknown.
+  for (const rest of [() => Promise.reject(new Error("EIO")), () => new Promise<never>(() => {})]) {
+    const input = async function* (): AsyncGenerator<Uint8Array> {
+      yield* [legacy, legacy];
+      await rest();
+    };
+    await assert.rejects(
+      Array.fromAsync(decodeText(input())),
+      /^(?!.*windows-1252).*the rest was not checked/,
+    );
+  }
+});
+
 test("decodeText() reports a ZIP archive and truncated gzip data", async () => {
   await assert.rejects(read(Uint8Array.of(0x50, 0x4b, 3, 4, 20, 0)), /a ZIP archive or an Excel workbook/);
   const truncated = gzipSync(new TextEncoder().encode(TEXT)).subarray(0, 40);

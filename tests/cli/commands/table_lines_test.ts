@@ -253,7 +253,9 @@ const [UTF8_ROW, LEGACY_ROW] = ["1,Zo\xc3\xab\n", "2,Jos\xe9\n"];
 
 test("load does not advise a legacy encoding for a file that also has UTF-8", async () => {
   const filler = Array.from({ length: 600 }, (_, index) => `${index + 3},${"x".repeat(1_000)}\n`).join("");
-  for (const rows of [UTF8_ROW + LEGACY_ROW, LEGACY_ROW + UTF8_ROW, UTF8_ROW + filler + LEGACY_ROW]) {
+  for (
+    const rows of ["", filler].flatMap((gap) => [UTF8_ROW + gap + LEGACY_ROW, LEGACY_ROW + gap + UTF8_ROW])
+  ) {
     const { code, err } = await load(latin1(`id,name\n${rows}`), BY_ID);
     assert.equal(code, 2);
     assert.match(err, /but "Zoë" is: .* mixes encodings/);
