@@ -188,7 +188,10 @@ async function* readFormat1(
   const path = join(directory, file.name);
   const { size } = await stat(path).catch((cause) => Promise.reject(BackupFileError.of(path, cause)));
   // The last log can be longer than recorded: it may have changes after its last checkpoint.
-  const isLast = file.name === manifest.logs.findLast(({ name }) => isFormat1(name))?.name;
+  // So can the log that was the last when a copy was made.
+  const index = manifest.logs.findIndex(({ name }) => name === file.name);
+  const [log, next] = [manifest.logs[index], manifest.logs[index + 1]];
+  const isLast = log !== undefined && (next?.fromTs !== log.toTs || !isFormat1(next.name));
   if (size < file.bytes || (size > file.bytes && !isLast)) throw sizeMismatchError(path, size, file);
   const hash = createHash("sha256");
   if (file.bytes > 0) {

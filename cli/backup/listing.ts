@@ -13,6 +13,7 @@ import { readDirectoryId, readManifestFile, type StoredManifest } from "./manife
 import {
   fileIdOf,
   finalFormat1Name,
+  isFormat1,
   isSavedManifest,
   LEGACY_MANIFEST_FILE,
   LIVE_DIRECTORY,
@@ -95,7 +96,11 @@ export async function listBackups(
 
   return [...sources].map(([barrier, source]): Listing => {
     const isOwn = (file: BackupSource | undefined): boolean => file?.barrier === barrier;
-    const format1Manifests = [...legacy?.tikvBackup === 1 ? [legacy] : [], ...saved].filter(isOwn)
+    const ownLegacy = legacy?.tikvBackup === 1 && isOwn(legacy) ? [legacy] : [];
+    const format1Manifests = [
+      ...ownLegacy,
+      ...saved.filter(isOwn).map((manifest) => withCopiedLog(manifest, ownLegacy[0]?.logs.at(-1), names)),
+    ]
       .sort((a, b) => Number(a.checkpointTs - b.checkpointTs));
     // A copy keeps the manifest of format 1 after the upgrade.
     const isUpgraded = saved.some(isOwn) || allScans.some(({ header }) => isOwn(header));
@@ -111,13 +116,18 @@ export async function listBackups(
     // A copy keeps the files of format 1 after retention has removed them from the manifest.
     const isUnlisted = ({ name }: { readonly name: string }): boolean =>
       names.has(name) && !listedNames.has(name);
+    const storedLogs = stored?.logs.filter(({ name }) => isFormat1(name) && names.has(name)) ?? [];
+    const storedEnds = new Map(storedLogs.map(({ fromTs, toTs }) => [fromTs, toTs]));
+    const format1Logs = format1?.logs.filter((log) =>
+      isUnlisted(log) && log.toTs > (storedEnds.get(log.fromTs) ?? 0n)
+    );
     const files = {
       snapshots: [
         ...stored?.snapshots ?? [],
         ...format1?.snapshots.filter(isUnlisted) ?? [],
         ...scans.flatMap(toSnapshotFile),
       ],
-      logs: [...stored?.logs ?? [], ...format1?.logs.filter(isUnlisted) ?? [], ...scans.flatMap(toLogFile)],
+      logs: [...stored?.logs ?? [], ...format1Logs ?? [], ...scans.flatMap(toLogFile)],
     };
     const [corruptions, warnings] = [new Map<string, Corruption>(), [] as string[]];
     if (manifestError !== undefined) {
@@ -167,6 +177,16 @@ async function scanLiveTails(directory: string): Promise<SegmentScan[]> {
     }
     if (attempt === MAX_SCAN_ATTEMPTS || scans.every(({ header }) => header !== undefined)) return scans;
   }
+}
+
+/** Until a copy has a log under its final name, it has the shorter one that its legacy manifest describes. */
+function withCopiedLog(
+  saved: StoredManifest,
+  short: LogFile | undefined,
+  names: ReadonlySet<string>,
+): StoredManifest {
+  const isShort = (log: LogFile): boolean => log.name === short?.name && !names.has(finalFormat1Name(log));
+  return { ...saved, logs: saved.logs.map((log) => isShort(log) ? short ?? log : log) };
 }
 
 /** Refers to each file of format 1 by its final name, if that is among `names`. */

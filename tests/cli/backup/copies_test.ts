@@ -2,13 +2,14 @@
 // What a plain copy, which adds and overwrites files, can and cannot do to an off-site directory.
 
 import assert from "node:assert/strict";
-import { cp, readdir, rm, truncate } from "node:fs/promises";
+import { createHash } from "node:crypto";
+import { cp, readdir, readFile, rm, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { readBackup } from "../../../cli/backup/catalog.ts";
 import { BackupDirectory } from "../../../cli/backup/directory.ts";
-import { readEntries } from "../../../cli/backup/files.ts";
+import { findIntactChain, readEntries } from "../../../cli/backup/files.ts";
 import { MIN_RECORDED_GAPS } from "../../../cli/backup/gaps.ts";
 import { DirectoryLock } from "../../../cli/backup/lock.ts";
 import { BackupLogWriter } from "../../../cli/backup/log_writer.ts";
@@ -182,6 +183,37 @@ test("an image in format 1 does not shorten the copy of its upgraded files", asy
     await tikvOk("backup", "verify", file("offsite")),
     await tikvOk("backup", "verify", file("backup")),
   );
+});
+
+test("an upload that is interrupted after an upgrade keeps the shorter log of a copy in format 1", async () => {
+  await using file = await temporaryFiles();
+  for (const name of ["backup", "old"]) await upload(join(FIXTURES, "backup_1/backup"), file(name));
+  await tikvOk("backup", "rebuild", file("backup"));
+  // The manifest was copied before the second log had changes, and that log just after.
+  const sha256Of = (text: string): string => createHash("sha256").update(text).digest("hex");
+  const { sha256: _, ...manifest } = JSON.parse(await readFile(file("old/manifest.json"), "utf8"));
+  const [first, second, third] = manifest.logs;
+  const toTs = BigInt(second.fromTs) + 1n;
+  const older = {
+    ...manifest,
+    checkpointTs: `${toTs}`,
+    snapshots: manifest.snapshots.slice(0, 1),
+    logs: [first, { ...second, bytes: 0, entries: 0, sha256: sha256Of(""), toTs: `${toTs}` }],
+  };
+  const sha256 = sha256Of(JSON.stringify(older));
+  await writeFile(file("old/manifest.json"), JSON.stringify({ ...older, sha256 }));
+  await truncate(file(`old/${second.name}`), 1);
+  for (const { name } of [third, manifest.snapshots[1]]) await rm(file(`old/${name}`));
+
+  const names = await fileNamesIn(file("backup"));
+  for (let subset = 0; subset < 2 ** names.length; subset++) {
+    await upload(file("old"), file("offsite"));
+    await upload(file("backup"), file("offsite"), (name) => (subset >> names.indexOf(name) & 1) === 1);
+    const { signal } = new AbortController();
+    const { chain } = await findIntactChain(await readBackup(file("offsite")), toTs as Timestamp, { signal });
+    assert.notEqual(chain, undefined, (await fileNamesIn(file("offsite"))).join());
+    await rm(file("offsite"), { recursive: true });
+  }
 });
 
 test("any one file that was written after a loss was detected makes a copy refuse the lost time", async () => {
