@@ -6,7 +6,7 @@
 // TIKV_SEED sets the seed, and TIKV_BACKUP_ROUNDS how often each fault is injected.
 
 import assert from "node:assert/strict";
-import { cp, readdir, rename, rm, truncate } from "node:fs/promises";
+import { cp, readdir, readFile, rename, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
@@ -59,10 +59,10 @@ class Model {
     this.#events.sort((a, b) => Number(a.toTs - b.toTs));
   }
 
-  /** Returns a model with the events whose end satisfies `isKept`. */
-  filter(isKept: (toTs: Timestamp) => boolean): Model {
+  /** Returns a model with the events up to `ts`. */
+  fork(ts: Timestamp): Model {
     const model = new Model();
-    model.#events.push(...this.#events.filter(({ toTs }) => isKept(toTs)));
+    model.#events.push(...this.#events.filter(({ toTs }) => toTs <= ts));
     return model;
   }
 
@@ -77,8 +77,14 @@ class Model {
     return state;
   }
 
-  matches(actual: readonly string[], ts: bigint): boolean {
-    return (["toTs", "fromTs"] as const).some((bound) => this.#entriesAt(ts, bound).join() === actual.join());
+  matches(
+    actual: readonly string[],
+    ts: bigint,
+    isCompared: (entry: string) => boolean = () => true,
+  ): boolean {
+    return (["toTs", "fromTs"] as const).some((bound) =>
+      this.#entriesAt(ts, bound).filter(isCompared).join() === actual.filter(isCompared).join()
+    );
   }
 
   assertEqual(actual: readonly string[], ts: bigint): void {
@@ -154,7 +160,7 @@ class Drill implements AsyncDisposable {
   /** The files with a flipped bit. No name can protect a copy from these. */
   readonly #damagedNames = new Set<string>();
   /** A change that the log missed in the current fault, and the files that existed once that was detected. */
-  #loss: { readonly ts: Timestamp; readonly names: readonly string[] } | undefined;
+  #loss: { readonly ts: Timestamp; readonly prefix: string; readonly names: readonly string[] } | undefined;
   readonly #source: Source;
   readonly #directory: string;
   #connection: { readonly client: Client; readonly at: readonly string[] } | undefined;
@@ -248,9 +254,9 @@ class Drill implements AsyncDisposable {
     },
     "range deletion by another client": async () => {
       // Only the next snapshot can detect this deletion.
-      const ts = await this.#delete((prefix) => deleteRangeDirectly(this.#client, prefix));
+      const loss = await this.#delete((prefix) => deleteRangeDirectly(this.#client, prefix));
       await this.#catchUp("--snapshot");
-      this.#loss = { ts, names: await this.#fileNames() };
+      this.#loss = { ...loss, names: await this.#fileNames() };
     },
     "late commit": async () => {
       await using cli = await this.#start();
@@ -270,7 +276,7 @@ class Drill implements AsyncDisposable {
           return coverageRecords.some(({ gaps }) => gaps.some(({ fromTs }) => fromTs === ts - 1n));
         },
       );
-      this.#loss = { ts, names: await this.#fileNames() };
+      this.#loss = { ts, prefix: `${key}=`, names: await this.#fileNames() };
     },
     "source put back from a disk copy": async () => {
       const savedState = this.#model.stateAt(await this.#client.pd.timestamp());
@@ -288,7 +294,7 @@ class Drill implements AsyncDisposable {
       const imageTs = await this.#client.pd.timestamp();
       const [endTs] = await this.#putImageBack([this.#directory]);
       this.#abandonedModels.push({ model: this.#model, endTs });
-      this.#model = this.#model.filter((ts) => ts <= imageTs);
+      this.#model = this.#model.fork(imageTs);
       await this.#upload();
     },
     "directory lost, and a new backup started": async () => {
@@ -480,13 +486,18 @@ class Drill implements AsyncDisposable {
     return { ts, state };
   }
 
-  /** Whether a state lacks only the current loss, and no file from after its detection is off-site. */
+  /** Whether a state is wrong only in the keys of the current loss, of which no off-site file can know. */
   async #isUnawareOfLoss(state: readonly string[], ts: bigint): Promise<boolean> {
     const loss = this.#loss;
     if (loss === undefined || this.#model.matches(state, ts)) return false;
+    const { gaps } = await readManifest(this.#directory);
     const laterNames = (await this.#fileNames()).filter((name) => !loss.names.includes(name));
-    return this.#model.filter((toTs) => toTs !== loss.ts).matches(state, ts) &&
-      !(await fileNamesIn(this.#offsite)).some((name) => laterNames.includes(name));
+    for (const name of await fileNamesIn(this.#offsite)) {
+      const content = await readFile(join(this.#offsite, name), "latin1");
+      const hasRecord = RegExp(`"cause": ?"[^}]*"toTs": ?"${gaps.at(-1)?.toTs}"`).test(content);
+      if (hasRecord || laterNames.includes(name)) return false;
+    }
+    return this.#model.matches(state, ts, (entry) => !entry.startsWith(loss.prefix));
   }
 
   /**
@@ -544,8 +555,8 @@ class Drill implements AsyncDisposable {
     });
   }
 
-  /** Returns a timestamp just after the deletion. */
-  async #delete(remove: (prefix: string) => Promise<void>): Promise<Timestamp> {
+  /** Returns the deleted prefix, and a timestamp just after the deletion. */
+  async #delete(remove: (prefix: string) => Promise<void>): Promise<{ ts: Timestamp; prefix: string }> {
     const group = `${this.#randomInt(3)}/`;
     const fromTs = await this.#client.pd.timestamp();
     await remove(PREFIX + group);
@@ -553,7 +564,7 @@ class Drill implements AsyncDisposable {
     this.#model.add([fromTs, toTs], (state) => {
       for (const key of state.keys()) if (key.startsWith(group)) state.delete(key);
     });
-    return toTs;
+    return { ts: toTs, prefix: group };
   }
 
   async #connect(): Promise<void> {
