@@ -250,6 +250,7 @@ function createStoreLayers(
       return (await targets.send(store, request, operation)).healthFeedback?.slowScore ?? 1;
     },
   });
+  admission.knownStores = stores;
   return { client, stores, targets };
 }
 
@@ -354,6 +355,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       onUse: () => useMode("txn"),
       shared: sharedByKeyspace(),
       pipelining: options.pipelining,
+      starts: admission.starts,
     });
     return { layers, routing, pd: txnPd };
   };

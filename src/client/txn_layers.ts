@@ -17,6 +17,7 @@ import { SafePointCache, type SharedSafePoint } from "../txn/snapshot/safe_point
 import { SafeTsCache, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsDependencies } from "../txn/transactions.ts";
 import type { TxnCoreLayers } from "../admin/context.ts";
+import type { StartGate } from "../rpc/admission/start_gate.ts";
 import { createRegionSplitter } from "../admin/region_splitter.ts";
 
 /** Queries the stores' safe timestamps. */
@@ -24,7 +25,7 @@ export type SafeTsStores = Pick<SafeTsOptions, "stores" | "load">;
 
 /** Creates the shared components. `routing` must use transactional key encoding. */
 export function createTxnLayers(
-  { settings, pd, routing, stores, targets, closing, running, limiter, onUse, shared, pipelining }: {
+  { settings, pd, routing, stores, targets, closing, running, limiter, onUse, shared, pipelining, starts }: {
     readonly settings: Settings;
     readonly pd: PdService;
     readonly routing: Routing & { readonly regions: RegionCache };
@@ -33,6 +34,7 @@ export function createTxnLayers(
     readonly closing: AbortSignal;
     readonly running: InFlightCalls;
     readonly limiter: BurstLimiter;
+    readonly starts: StartGate;
     readonly onUse: () => void;
     readonly shared: SharedSafePoint;
     readonly pipelining: TransactionsDependencies["pipelining"];
@@ -68,6 +70,7 @@ export function createTxnLayers(
       closing,
       running,
       limiter,
+      starts,
       onUse,
       oracle: clock,
       background,

@@ -99,6 +99,7 @@ export type ClientEvent =
   | {
     /** The state of a store's admission control. Emitted about ten times a second while requests wait. */
     readonly type: "admission";
+    /** Empty for the transactions that wait to start, whose stores are not known yet. */
     readonly address: string;
     /** `writes` also has the reads of transactions. */
     readonly lane: "reads" | "writes";

@@ -4,6 +4,7 @@ import type { Background } from "../async/operation/background.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/dispatch.ts";
+import type { StartGate } from "../rpc/admission/start_gate.ts";
 import type { Timestamp } from "../types.ts";
 import type { ClientContention } from "./contention/client_contention.ts";
 import type { ContendedKeys } from "./contention/contended_keys.ts";
@@ -29,6 +30,8 @@ export interface TxnSession extends Session {
   readonly oracle: Oracle;
   /** Runs background tasks, such as committing secondaries. */
   readonly background: Background;
+  /** Delays `transaction()` calls during an overload. */
+  readonly starts?: StartGate | undefined;
   /** Pre-splits regions for large transactions. */
   readonly splitter?: RegionSplitter | undefined;
   /** All stores, for BroadcastTxnStatus. */

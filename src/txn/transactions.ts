@@ -46,11 +46,14 @@ export class Transactions {
   readonly #defaults: CallOptions;
   /** The session for transactions that have already begun. It still accepts calls during a graceful close. */
   readonly #admittedSession: TxnSession;
+  /** The session for `transaction()`, whose bursts are paced by `session.starts`. */
+  readonly #gatedSession: TxnSession;
   readonly #contention: ClientContention;
 
   constructor(dependencies: TransactionsDependencies, defaults: CallOptions) {
     this.#dependencies = dependencies;
     this.#admittedSession = admittedSession(dependencies.session);
+    this.#gatedSession = { ...dependencies.session, limiter: undefined };
     this.#defaults = defaults;
     this.#contention = dependencies.session.contention ??
       new ClientContention(dependencies.session.settings.environment.clock);
@@ -78,84 +81,96 @@ export class Transactions {
     const { session } = this.#dependencies;
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
     const settings = checkTransactionOptions(options, session.settings);
-    const { maxAttempts, pessimisticAfter = Infinity } = settings;
-    if (settings.pipelined !== undefined && pessimisticAfter !== Infinity) {
+    if (settings.pipelined !== undefined && (settings.pessimisticAfter ?? Infinity) !== Infinity) {
       throw new TypeError(
         'Cannot use "pipelined" together with "pessimisticAfter": ' +
           "pipelined transactions take no pessimistic locks",
       );
     }
+    const call = { timeoutMs: options.timeoutMs, signal: options.signal };
+    return await runOperation(
+      this.#gatedSession,
+      { name: "transaction", options: call, defaults: this.#defaults },
+      (operation) => {
+        const start = (): Promise<T> => this.#runAttempts(body, settings, operation);
+        return session.starts?.run(operation, start) ?? start();
+      },
+    );
+  }
+
+  #runAttempts<T>(
+    body: (txn: Transaction) => Promise<T> | T,
+    settings: ReturnType<typeof checkTransactionOptions>,
+    operation: Operation,
+  ): Promise<T> {
+    const { session } = this.#dependencies;
+    const { maxAttempts, pessimisticAfter = Infinity } = settings;
     const canLock = settings.pipelined === undefined;
     let reservation: Reservation | undefined;
-    const call = { timeoutMs: options.timeoutMs, signal: options.signal };
-    const start = { name: "transaction", options: call, defaults: this.#defaults };
-    return await runOperation(
-      session,
-      start,
-      (operation) =>
-        runTransaction(body, {
+    return runTransaction(body, {
+      ...NO_PRETENURE,
+      maxAttempts,
+      pessimisticAfter,
+      closing: session.closing,
+      skipsBackoff: (error) => reservation?.next?.queuedError === error,
+      onEnd: () => reservation?.end(),
+      begin: async ({ number, isEscalated }, attemptOperation) => {
+        const isPessimistic = settings.isPessimistic || isEscalated;
+        const canRetry = number < maxAttempts;
+        const prediction = reservation?.next;
+        const hooks = reservation = new Reservation({
+          contention: this.#contention,
+          prediction,
+          canRetry,
+          canLock,
+          isPessimistic,
+        });
+        if (prediction !== undefined) {
+          const deadline = attemptOperation.deadline.withSignal(session.closing);
+          await measureStep(
+            { details: settings.details, session },
+            { step: "lock" },
+            () => hooks.reserve(prediction, deadline, { isEscalated }),
+          );
+        }
+        // TiKV's deadlock detector does not cover a prewrite that backs off on a lock. The prewrite
+        // therefore fails instead, and the retry waits with pessimistic locks.
+        const abortOnLockWait = !isPessimistic && canLock && (canRetry || hooks.hasPreLocks);
+        const rangeLockRole = hooks.hasPreLocks ? "holds" : canRetry ? "yields" : undefined;
+        const attemptSettings = { ...settings, isPessimistic, abortOnLockWait, rangeLockRole };
+        let core: TransactionCore;
+        try {
+          core = await this.#open(attemptSettings, attemptOperation, hooks);
+        } finally {
+          if (number === 1) session.starts?.onTimestamp();
+        }
+        return {
           ...NO_PRETENURE,
-          maxAttempts,
-          pessimisticAfter,
-          closing: session.closing,
-          skipsBackoff: (error) => reservation?.next?.queuedError === error,
-          onEnd: () => reservation?.end(),
-          begin: async ({ number, isEscalated }, attemptOperation) => {
-            const isPessimistic = settings.isPessimistic || isEscalated;
-            const canRetry = number < maxAttempts;
-            const prediction = reservation?.next;
-            const hooks = reservation = new Reservation({
-              contention: this.#contention,
-              prediction,
-              canRetry,
-              canLock,
-              isPessimistic,
-            });
-            if (prediction !== undefined) {
-              const deadline = attemptOperation.deadline.withSignal(session.closing);
-              await measureStep(
-                { details: settings.details, session },
-                { step: "lock" },
-                () => hooks.reserve(prediction, deadline, { isEscalated }),
-              );
-            }
-            // TiKV's deadlock detector does not cover a prewrite that backs off on a lock. The prewrite
-            // therefore fails instead, and the retry waits with pessimistic locks.
-            const abortOnLockWait = !isPessimistic && canLock && (canRetry || hooks.hasPreLocks);
-            const rangeLockRole = hooks.hasPreLocks ? "holds" : canRetry ? "yields" : undefined;
-            const core = await this.#open(
-              { ...settings, isPessimistic, abortOnLockWait, rangeLockRole },
-              attemptOperation,
-              hooks,
-            );
-            return {
-              ...NO_PRETENURE,
-              handle: createTransactionView(core),
-              isRolledBack: () => core.isRolledBack,
-              describeUnfinished: () =>
-                describeUnfinished({
-                  startTs: core.txn.startTs,
-                  lockWaits: this.#dependencies.locks.lockWaits.list(),
-                  calls: core.callNames,
-                  revealKeys: session.settings.revealKeys,
-                }),
-              prepare: (attemptOperation) => hooks.prepare(core, attemptOperation),
-              enclose: (callback) => hooks.enclose(callback),
-              confirmReads: (attemptOperation) => confirmLockValues(core, attemptOperation),
-              finish: (attemptOperation) => core.finish(attemptOperation),
-              abandon: (reason, attemptOperation) => core.abandon(reason, attemptOperation),
-            };
-          },
-          onRetry: (error, attempt, waitMs) =>
-            session.settings.observe({
-              type: "retry",
-              operation: "transaction",
-              reason: error.kind,
-              attempt,
-              waitMs,
+          handle: createTransactionView(core),
+          isRolledBack: () => core.isRolledBack,
+          describeUnfinished: () =>
+            describeUnfinished({
+              startTs: core.txn.startTs,
+              lockWaits: this.#dependencies.locks.lockWaits.list(),
+              calls: core.callNames,
+              revealKeys: session.settings.revealKeys,
             }),
-        }, operation),
-    );
+          prepare: (attemptOperation) => hooks.prepare(core, attemptOperation),
+          enclose: (callback) => hooks.enclose(callback),
+          confirmReads: (attemptOperation) => confirmLockValues(core, attemptOperation),
+          finish: (attemptOperation) => core.finish(attemptOperation),
+          abandon: (reason, attemptOperation) => core.abandon(reason, attemptOperation),
+        };
+      },
+      onRetry: (error, attempt, waitMs) =>
+        session.settings.observe({
+          type: "retry",
+          operation: "transaction",
+          reason: error.kind,
+          attempt,
+          waitMs,
+        }),
+    }, operation);
   }
 
   async #open(

@@ -222,8 +222,12 @@ export class Backoffer {
    * Creates the backoffer of a child operation, with initial delays and the remaining budget. The child's
    * backoffs also appear in the parent's `waits()`.
    */
-  fork(deadline: Deadline = this.#options.deadline): Backoffer {
-    return new Backoffer({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);
+  fork(
+    deadline: Deadline = this.#options.deadline,
+    assertMayWait: BackofferOptions["assertMayWait"] = this.#options.assertMayWait,
+  ): Backoffer {
+    const budgetMs = this.#budgetMs - this.#totalWaitMs;
+    return new Backoffer({ ...this.#options, deadline, budgetMs, assertMayWait }, this);
   }
 
   /**

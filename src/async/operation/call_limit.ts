@@ -7,7 +7,7 @@
 //   calls fail for lack of time and the event loop is saturated, only a few more start than succeed.
 
 import { type ErrorKind, TikvError } from "../../errors.ts";
-import type { Clock } from "../time/clock.ts";
+import { type Clock, inNextTurn } from "../time/clock.ts";
 import type { LagMeter } from "../time/lag_meter.ts";
 
 export interface CallLimitOptions {
@@ -20,15 +20,17 @@ export interface CallLimitOptions {
 
 /** Counts the pending calls, without those inside a transaction. */
 export class CallLimit {
+  /** The most calls that started in one event loop turn, or fewer once they have finished. */
+  burstSize = 0;
+  /** The transactions that wait to start, each of which weighs as much as another call. */
+  unstarted: { readonly length: number } = [];
   readonly #options: CallLimitOptions;
   /** The weight and the number of the pending calls. */
   #pending = 0;
   #pendingCount = 0;
   #calls = 0;
   /** Calls in this event loop turn, counted only while many are pending. */
-  #burstSize = 0;
-  /** The size of the largest such burst, or fewer once its calls have finished. */
-  #allowance = 0;
+  #turnCalls = 0;
   /** How many calls may start; `Infinity` unless the client is throttled. */
   #tokens = Infinity;
   #intervalStart = -Infinity;
@@ -49,7 +51,9 @@ export class CallLimit {
 
   /** The weight without the largest burst, each of whose calls may continue with a transaction. */
   get #charged(): number {
-    return this.#pending - this.#allowance * TRANSACTION_WEIGHT;
+    const { burstSize, unstarted: { length } } = this;
+    return this.#pending - burstSize * TRANSACTION_WEIGHT -
+      Math.max(0, length - burstSize) * (TRANSACTION_WEIGHT - 1);
   }
 
   /** The retry budget: throws if a failed call would be pending this long while others need its place. */
@@ -66,24 +70,19 @@ export class CallLimit {
     const max = this.#options.maxPendingCalls;
     // The largest burst does not count, so that one `Promise.all()` of any size is not rejected.
     const isCounted = this.#pending >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
-    if (isCounted) this.#allowance = Math.max(this.#allowance, this.#burstSize + 1);
+    if (isCounted) this.burstSize = Math.max(this.burstSize, this.#turnCalls + 1);
     if (this.#charged >= max) {
       this.#expired++;
       this.#reject(`Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`);
     }
-    if (isCounted && this.#burstSize++ === 0) {
-      const { clock } = this.#options;
-      const endBurst = (): void => void (this.#burstSize = 0);
-      if (clock.turn === undefined) clock.timer(0, endBurst, { background: true });
-      else clock.turn(endBurst);
-    }
+    if (isCounted && this.#turnCalls++ === 0) inNextTurn(this.#options.clock, () => this.#turnCalls = 0);
     this.#pending += weight;
     this.#pendingCount++;
   }
 
   leave(name: string, error: ErrorKind | "other" | undefined): void {
     this.#pending -= weightOf(name);
-    if (--this.#pendingCount < this.#allowance) this.#allowance = this.#pendingCount;
+    if (--this.#pendingCount < this.burstSize) this.burstSize = this.#pendingCount;
     if (error === "overloaded" || error === "timeout") this.#expired++;
     else {
       this.#finished++;

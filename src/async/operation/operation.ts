@@ -153,7 +153,12 @@ export class Operation {
 
   /** The operation's backoffer, created on first use. */
   get backoffs(): Backoffer {
-    return this.#backoffer ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffer({
+    if (this.#backoffer !== undefined) return this.#backoffer;
+    const assertMayWait = (waitMs: number, cause: unknown): void => {
+      // Only a retry can determine the outcome of a lost write.
+      if (!this.isUndetermined) this.#options.calls?.assertMayWait(this.deadline.elapsedMs() + waitMs, cause);
+    };
+    return this.#backoffer = this.#parent?.backoffs.fork(this.deadline, assertMayWait) ?? new Backoffer({
       operation: this.name,
       deadline: this.deadline,
       random: this.environment.random,
@@ -161,8 +166,7 @@ export class Operation {
       lockBackoffMs: this.#options.lockBackoffMs,
       closing: this.#options.closing,
       tracing: this.#options.tracing,
-      assertMayWait: (waitMs, cause) =>
-        this.#options.calls?.assertMayWait(this.deadline.elapsedMs() + waitMs, cause),
+      assertMayWait,
       onWait: (backoff) => this.#options.observer?.({ type: "retry", operation: this.name, ...backoff }),
     });
   }

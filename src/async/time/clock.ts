@@ -149,6 +149,12 @@ export function nextTurn(): Promise<void> {
   });
 }
 
+/** Like {@linkcode Clock.turn}, but also works on a fake clock. */
+export function inNextTurn(clock: Clock, callback: () => void): void {
+  if (clock.turn === undefined) clock.timer(0, callback, { background: true });
+  else clock.turn(callback);
+}
+
 /**
  * Like `queueMicrotask()`, but unaffected by Jest's fake timers. An error in the callback is an uncaught
  * exception.

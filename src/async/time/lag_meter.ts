@@ -12,6 +12,7 @@ export class LagMeter {
   #dueAt = Infinity;
   #totalMs = 0;
   #idleTicks = 0;
+  #laggedAt = -Infinity;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -20,6 +21,13 @@ export class LagMeter {
   /** The total lag so far. Only differences are meaningful. */
   totalMs(now: number): number {
     return now > this.#dueAt ? this.#totalMs + now - this.#dueAt : this.#totalMs;
+  }
+
+  /** Whether the event loop has recently been blocked for a whole interval. */
+  isLagging(): boolean {
+    const now = this.#clock.now();
+    this.watch(now);
+    return now - this.#dueAt > INTERVAL_MS || now - this.#laggedAt < RECENT_MS;
   }
 
   /** Keeps measuring for `MAX_IDLE_TICKS` more intervals. */
@@ -42,10 +50,12 @@ export class LagMeter {
   readonly #tick = (): void => {
     const now = this.#clock.now();
     this.#totalMs = this.totalMs(now);
+    if (now - this.#dueAt > INTERVAL_MS) this.#laggedAt = now;
     if (this.#idleTicks++ < MAX_IDLE_TICKS) this.#schedule(now);
     else this.stop();
   };
 }
 
 const INTERVAL_MS = 20;
+const RECENT_MS = 250;
 const MAX_IDLE_TICKS = 5;

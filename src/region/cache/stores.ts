@@ -57,6 +57,10 @@ export class StoreCache {
     });
   }
 
+  get size(): number {
+    return this.#stores.size;
+  }
+
   /** Returns the store if it is resolved or a tombstone. */
   peek(storeId: bigint): CachedStore | undefined {
     const store = this.#stores.get(storeId);

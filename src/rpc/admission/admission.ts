@@ -7,7 +7,8 @@
 // (`queue.ts`). Writes share a lane with the reads of transactions, so that no more transactions start than can
 // commit. Other reads have their own, and continue when the store's writes stall.
 //
-// `async/operation/call_limit.ts` bounds the memory and CPU time of the calls that wait.
+// When no store has room, transactions wait before they start (`start_gate.ts`). `async/operation/call_limit.ts`
+// bounds the memory and CPU time of the calls that wait.
 //
 // Invariants:
 // - A place in the window is held by one request, never by a call or a callback, so nested calls cannot deadlock.
@@ -20,6 +21,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { Lane, type LaneDeps, Permit, type Slot } from "./lane.ts";
+import { StartGate } from "./start_gate.ts";
 
 export interface AdmissionRequest {
   readonly command: Descriptor<unknown, unknown>;
@@ -30,11 +32,15 @@ export interface AdmissionRequest {
 }
 
 export class Admission {
+  readonly starts: StartGate;
+  /** The stores that the client knows of, including those that it has sent nothing. */
+  knownStores: { readonly size: number } | undefined;
   readonly #deps: LaneDeps;
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
-  constructor(deps: LaneDeps) {
-    this.#deps = deps;
+  constructor(deps: Omit<LaneDeps, "onDispatch">) {
+    this.starts = new StartGate({ ...deps, storesHaveRoom: (count) => this.#storesHaveRoom(count) });
+    this.#deps = { ...deps, onDispatch: () => this.starts.wake() };
   }
 
   /** Returns a slot if the request can be sent now and needs no permit; see `Lane.unmeasuredSlot()`. */
@@ -112,7 +118,17 @@ export class Admission {
     for (const { reads, writes } of this.#stores.values()) {
       for (const lane of [reads, writes]) lane.failAll("closed", "the client is closed");
     }
+    this.starts.failAll("closed", "the client is closed");
     this.#deps.lag.stop();
+  }
+
+  #storesHaveRoom(count: number): boolean {
+    let room = 0;
+    for (const { writes } of this.#stores.values()) {
+      room += writes.roomForTransactions;
+      if (room > count) return true;
+    }
+    return this.#stores.size < Math.max(1, this.knownStores?.size ?? 0);
   }
 
   #open(address: string): { readonly reads: Lane; readonly writes: Lane } {

@@ -1,28 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { CallLimit } from "../../async/operation/call_limit.ts";
 import type { WaitingRequest, Work } from "../../async/operation/work.ts";
-import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
-import type { Clock } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
-import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
-import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
-import type { LagMeter } from "../../async/time/lag_meter.ts";
+import { DeadlineHeap } from "../../async/time/deadline_heap.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
-import type { EventOf, Observer } from "../../observe/events.ts";
+import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
-import { AdmissionQueue, type Queued, WaiterList } from "./queue.ts";
+import { Gate, type GateDeps, type Waiter } from "./gate.ts";
+import { WaiterList } from "./queue.ts";
 import { CongestionWindow, type Sample, toleratedDelayMs } from "./window.ts";
 
-export type LaneName = EventOf<"admission">["lane"];
-
-export interface LaneDeps {
-  readonly clock: Clock;
-  readonly lag: LagMeter;
-  readonly observer: Observer | undefined;
-  readonly calls: Pick<CallLimit, "isCrowded"> | undefined;
-  readonly onRejected: ((error: TikvError) => void) | undefined;
+export interface LaneDeps extends GateDeps {
+  /** Called when the queue may have become shorter. */
+  readonly onDispatch: () => void;
 }
 
 export interface PermitRequest {
@@ -47,7 +38,7 @@ export interface Slot {
 }
 
 /** One request's place in a lane: first in the queue, if the window is full, and then in the window. */
-export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, WaitingRequest {
+export class Permit implements Slot, Sample, Waiter, WaitingRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly work: Work;
   readonly deadline: Deadline;
@@ -58,7 +49,7 @@ export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, W
   bytes: number;
   expiresAt: number;
   /** A `parked` request presumably waits for a lock or an interceptor, and no longer counts as in flight. */
-  state: "new" | "queued" | "sent" | "parked" | "done" = "new";
+  state: "unsent" | "sent" | "parked" | "done" = "unsent";
   /** Whether the channel has the request, and will call `settle()`. */
   isInChannel = false;
   sentAt = 0;
@@ -72,7 +63,7 @@ export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, W
   list: WaiterList<this> | undefined;
   previous: this | undefined;
   next: this | undefined;
-  onTurn: ((error?: RpcError) => void) | undefined;
+  onTurn: Waiter["onTurn"];
   readonly #lane: Lane;
 
   constructor(lane: Lane, { command, work, deadline, timeoutMs, bytes, isUrgent }: PermitRequest) {
@@ -90,7 +81,7 @@ export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, W
 
   /** Part of `AbortListener`. */
   get isDone(): boolean {
-    return this.state !== "queued";
+    return this.onTurn === undefined;
   }
 
   enterChannel(): void {
@@ -114,7 +105,7 @@ export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, W
    * Calls `onTurn` once: with an error, or without one when the request has a place in the window.
    * @param maxWaitMs after this time the error is a `timeout`, on which the caller tries another replica
    */
-  wait(onTurn: (error?: RpcError) => void, maxWaitMs: number = Infinity): void {
+  wait(onTurn: (error?: TikvError) => void, maxWaitMs: number = Infinity): void {
     this.onTurn = onTurn;
     this.#lane.enqueue(this, maxWaitMs);
   }
@@ -144,16 +135,12 @@ export class Permit implements Slot, Sample, Queued, HeapEntry, AbortListener, W
 }
 
 /** A congestion window, and the queue of the requests that wait for it. */
-export class Lane {
+export class Lane extends Gate<Permit> {
   readonly #address: string;
-  readonly #name: LaneName;
   readonly #deps: LaneDeps;
   readonly #window = new CongestionWindow();
-  readonly #queue = new AdmissionQueue<Permit>();
-  /** Queued requests by expiry, and requests in flight by the time at which they are parked. */
-  readonly #expiries = new DeadlineHeap<Permit>();
+  /** Requests in flight by the time at which they are parked. */
   readonly #parkings = new DeadlineHeap<Permit>();
-  readonly #timer: DeadlineTimer;
   /** The requests in flight that cannot be parked, oldest first. */
   readonly #sent = new WaiterList<Permit>();
   #sentAt = -Infinity;
@@ -172,25 +159,32 @@ export class Lane {
   /** The recent maximum of that time. */
   #peakMs = 0;
   #respondedAt = -Infinity;
-  #isDispatching = false;
-  /** The longest wait of a sent request, and the rejections, since the last `admission` event. */
-  #queueMs = 0;
-  #rejected = 0;
-  #reportedAt = -Infinity;
-  #needsReport = false;
 
-  constructor(address: string, name: LaneName, deps: LaneDeps) {
+  constructor(address: string, lane: EventOf<"admission">["lane"], deps: LaneDeps) {
+    super(deps, { address, lane }, MAX_BACKLOG[lane]);
     this.#address = address;
-    this.#name = name;
     this.#deps = deps;
-    this.#timer = new DeadlineTimer(deps.clock, (now) => {
-      this.#dispatch(now);
-      return Infinity;
-    });
   }
 
-  get isIdle(): boolean {
-    return this.#inFlight + this.#queue.length === 0;
+  override get isIdle(): boolean {
+    return this.#inFlight + this.queue.length === 0;
+  }
+
+  /** How many more transactions should wait here: enough to refill the window. */
+  get roomForTransactions(): number {
+    const { size } = this.#window;
+    if (size === Infinity && this.queue.length === 0) return Infinity;
+    // A small window drains slowly, and a second queue would delay new calls after the overload has ended.
+    const room = size < SMALL_WINDOW ? SMALL_WINDOW_ROOM : Math.min(size, MAX_ROOM);
+    return Math.max(0, room - this.queue.newTransactions);
+  }
+
+  protected get windowSize(): number {
+    return this.#window.size;
+  }
+
+  protected get latencyMs(): number {
+    return this.#latencyMs;
   }
 
   /**
@@ -201,7 +195,7 @@ export class Lane {
     // At the first sign of a queue, every request is checked.
     if (now - (this.#sent.first?.sentAt ?? now) > MAX_SAMPLED_LATENCY_MS) return undefined;
     if (this.#inFlight < MIN_SAMPLED_REQUESTS || this.#window.size !== Infinity) return undefined;
-    if (this.#queue.length > 0 || ++this.#unmeasured === SAMPLING_INTERVAL) {
+    if (this.queue.length > 0 || ++this.#unmeasured === SAMPLING_INTERVAL) {
       return void (this.#unmeasured = 0);
     }
     return isWrite ? this.#writeSlot : this.#readSlot;
@@ -209,59 +203,49 @@ export class Lane {
 
   tryAcquire(permit: Permit, now: number): boolean {
     if (permit.work.reservations === 0 && !permit.isUrgent) {
-      if (this.#queue.length > 0) return false;
+      if (this.queue.length > 0) return false;
       if (this.#window.size !== Infinity) {
         this.#window.relax(now);
-        if (this.#window.size === Infinity) this.#report(now);
-        else if (this.#isTooLate(permit, now)) return false;
+        if (this.#window.size === Infinity) this.report(now);
+        else if (this.isTooLate(permit, now)) return false;
       }
-      if (!this.#hasRoom(permit, now)) return false;
+      if (!this.hasRoom(permit, now)) return false;
     }
-    this.#acquire(permit, now);
+    this.pass(permit, now);
     return true;
   }
 
   enqueue(permit: Permit, maxWaitMs: number): void {
     const now = this.#deps.clock.now();
-    const { work, deadline: { token } } = permit;
-    permit.state = "queued";
-    this.#queue.add(permit, now);
-    // Expire just before the caller's own timeout, which could not name the cause.
-    this.#expiries.add(permit, Math.min(permit.expiresAt - EXPIRY_LEAD_MS, now + maxWaitMs));
-    if (token !== undefined) listenToAbort(token, permit);
+    const { work } = permit;
+    this.add(permit, now, maxWaitMs);
     if (!work.isStarted) work.addWaiting(permit);
     // The remaining room for pending calls belongs to the stores that keep up.
-    const isCrowded = this.#deps.calls?.isCrowded === true && !work.isStarted && !permit.isFinishing &&
-      (this.#queue.isOverloaded || this.#queue.length > MAX_CROWDED_LENGTH);
-    if (isCrowded) this.#reject(permit, now);
-    this.#dispatch(now);
+    const isCrowded = this.#deps.calls.isCrowded && !work.isStarted && !permit.isFinishing &&
+      (this.queue.isOverloaded || this.queue.length > MAX_CROWDED_LENGTH);
+    if (isCrowded) this.reject(permit, now);
+    this.dispatch(now);
   }
 
   promote(permit: Permit): void {
-    this.#queue.promote(permit, this.#deps.clock.now());
-  }
-
-  cancel(permit: Permit): void {
-    const now = this.#deps.clock.now();
-    this.#fail(permit, now, this.error(permit, "closed", "the call was aborted before it was sent"));
-    this.#dispatch(now);
+    this.queue.promote(permit, this.#deps.clock.now());
   }
 
   allowParking(permit: Permit): void {
     if (permit.state !== "sent") return;
     permit.list?.remove(permit);
     this.#parkings.add(permit, permit.sentAt + Math.max(MIN_PARKING_MS, 2 * this.#latencyMs));
-    if (this.#queue.length > 0) this.#timer.arm(this.#parkings.earliestAt);
+    if (this.queue.length > 0) this.timer.arm(this.#parkings.earliestAt);
   }
 
   settle(permit: Permit, isError: boolean, outcome: unknown): void {
     const { clock, lag } = this.#deps;
     const now = clock.now();
-    const mayGrow = this.#queue.length > 0 && (permit.isWrite || this.#writesInFlight * 4 < this.#inFlight);
+    const mayGrow = this.queue.length > 0 && (permit.isWrite || this.#writesInFlight * 4 < this.#inFlight);
     if (permit.state === "sent") this.#vacate(permit);
     permit.state = "done";
     this.#completed++;
-    this.#queue.recordCompletion();
+    this.queue.recordCompletion();
     const elapsedMs = now - permit.sentAt;
     const { hasWaitedForLock } = permit.command.quirks;
     const mayHaveWaited = hasWaitedForLock !== undefined && (isError || hasWaitedForLock(outcome));
@@ -278,7 +262,7 @@ export class Lane {
       this.#window.record(permit, now, this.#inFlight, mayGrow);
       if (this.#window.size < size) {
         this.#proven = 0;
-        this.#needsReport = true;
+        this.needsReport = true;
       } else if (!isError) {
         // The window cannot judge the first responses, which define the base latency. The rate of responses can.
         const drainMs = elapsedMs * this.#inFlight / (this.#completed - permit.completedAtSend);
@@ -291,21 +275,12 @@ export class Lane {
         this.#latencyMs += (elapsedMs - this.#latencyMs) / 8;
       }
     }
-    if (this.#queue.length === 0 && !this.#needsReport) return;
+    if (this.queue.length === 0 && !this.needsReport) return;
     const isSilent = this.#respondedAt < permit.sentAt &&
       (kind === "connection" || (kind === "timeout" && elapsedMs >= SILENCE_MS));
     // The regions may have other leaders by now, which the callers find by retrying.
     if (isSilent) this.failAll(kind, "the store does not respond");
-    this.#dispatch(now);
-  }
-
-  /** Fails the waiting requests. */
-  failAll(kind: ErrorKind, reason: string): void {
-    const now = this.#deps.clock.now();
-    for (let permit = this.#queue.peek(now); permit !== undefined; permit = this.#queue.peek(now)) {
-      this.#fail(permit, now, this.error(permit, kind, reason));
-    }
-    this.#timer.stop();
+    this.dispatch(now);
   }
 
   #createSlot(isWrite: boolean): Slot {
@@ -316,15 +291,15 @@ export class Lane {
     const settle = (isError: boolean): void => {
       count(-1);
       this.#completed++;
-      this.#queue.recordCompletion();
-      if (this.#queue.length === 0) return;
+      this.queue.recordCompletion();
+      if (this.queue.length === 0) return;
       if (!isError && this.#isKeepingUp) this.#proven += PROVEN_PER_RESPONSE;
-      this.#dispatch(this.#deps.clock.now());
+      this.dispatch(this.#deps.clock.now());
     };
     return { isWrite, work: undefined, enterChannel: () => count(1), settle };
   }
 
-  #hasRoom(permit: Permit, now: number): boolean {
+  protected hasRoom(permit: Permit, now: number): boolean {
     const { isWrite, timeoutMs } = permit;
     // Requests that wait for a lock must not block its release.
     const isCalm = now >= this.#window.lateAt + CALM_MS;
@@ -336,7 +311,7 @@ export class Lane {
       // An occasional request finds out whether the whole store is slow, or only some region.
       const probeAt = this.#sentAt + toleratedDelayMs(oldest.timeoutMs, 0);
       if (now < probeAt && this.#window.isStuckInQueue(oldest, elapsedMs)) {
-        this.#timer.arm(probeAt);
+        this.timer.arm(probeAt);
         return false;
       }
     }
@@ -346,17 +321,17 @@ export class Lane {
   }
 
   /** Whether a response is unlikely to arrive in time. A write needs a margin: it would be undetermined. */
-  #isTooLate({ isWrite, work, expiresAt, timeoutMs }: Permit, now: number): boolean {
+  protected isTooLate({ isWrite, work, expiresAt, timeoutMs }: Permit, now: number): boolean {
     const latencyMs = this.#latencyMs;
     const readMs = latencyMs + this.#deviationMs;
     const writeMs = Math.max(latencyMs + 4 * this.#deviationMs, PEAK_MARGIN * this.#peakMs);
     const neededMs = work.isTransaction && !work.isStarted ? 3 * writeMs : isWrite ? writeMs : readMs;
     // The estimate counts for at most half of the timeout, so that an outdated one gets corrected.
-    const laterWaitsMs = work.isTransaction && !work.isStarted ? 2 * this.#queue.startedWaitMs(now) : 0;
+    const laterWaitsMs = work.isTransaction && !work.isStarted ? 2 * this.queue.startedWaitMs(now) : 0;
     return expiresAt - now < Math.min(neededMs, timeoutMs / 2) + laterWaitsMs;
   }
 
-  #acquire(permit: Permit, now: number): void {
+  protected pass(permit: Permit, now: number): void {
     const { lag } = this.#deps;
     permit.state = "sent";
     permit.sentAt = this.#sentAt = now;
@@ -380,67 +355,22 @@ export class Lane {
     this.#parkings.remove(permit);
   }
 
-  /** Rejects the requests that have run out of time, and sends those that fit in the window. */
-  #dispatch(now: number): void {
-    if (this.#isDispatching) return;
-    this.#isDispatching = true;
-    const queue = this.#queue;
-    let permit: Permit | undefined;
+  protected override dispatch(now: number): void {
     // While other responses are late, so are these.
-    const parksAt = queue.length > 0 ? this.#window.lateAt + CALM_MS : Infinity;
-    while (now >= parksAt && (permit = this.#parkings.takeExpired(now)) !== undefined) {
+    const parksAt = this.queue.length > 0 ? this.#window.lateAt + CALM_MS : Infinity;
+    for (let permit; now >= parksAt && (permit = this.#parkings.takeExpired(now)) !== undefined;) {
       this.#vacate(permit);
       permit.state = "parked";
       this.#window.grow(0);
     }
-    while ((permit = this.#expiries.takeExpired(now)) !== undefined) {
-      if (now >= permit.expiresAt - EXPIRY_LEAD_MS) this.#reject(permit, now);
-      else this.#fail(permit, now, this.error(permit, "timeout", "it could not be sent in time"));
-    }
-    queue.update(now, this.#latencyMs);
-    while ((permit = queue.hopeless(now)) !== undefined) this.#reject(permit, now);
-    while ((permit = queue.peek(now)) !== undefined) {
-      if (this.#isTooLate(permit, now)) this.#reject(permit, now);
-      else if (this.#hasRoom(permit, now)) this.#send(permit, now);
-      else break;
-    }
-    this.#isDispatching = false;
-    if (queue.length === 0) this.#timer.stop();
-    else this.#timer.arm(Math.min(this.#expiries.earliestAt, Math.max(parksAt, this.#parkings.earliestAt)));
-    const isDrained = this.isIdle && this.#needsReport;
-    if (isDrained || now - this.#reportedAt >= REPORT_INTERVAL_MS) this.#report(now);
+    super.dispatch(now);
+    if (this.queue.length > 0) this.timer.arm(Math.max(parksAt, this.#parkings.earliestAt));
+    this.#deps.onDispatch();
   }
 
-  #send(permit: Permit, now: number): void {
-    this.#queue.take(permit);
-    this.#expiries.remove(permit);
-    this.#queueMs = Math.max(this.#queueMs, now - permit.queuedAt);
-    this.#acquire(permit, now);
-    this.#notify(permit, undefined);
-  }
-
-  #reject(permit: Permit, now: number): void {
-    this.#rejected++;
-    const reason = `the store is overloaded, with ${this.#inFlight} requests in flight and ` +
-      `${this.#queue.length - 1} waiting; the request was not sent`;
-    const error = this.error(permit, "overloaded", reason);
-    this.#deps.onRejected?.(error);
-    this.#fail(permit, now, error);
-  }
-
-  #fail(permit: Permit, now: number, error: RpcError): void {
-    this.#queue.drop(permit, now);
-    this.#expiries.remove(permit);
-    permit.state = "done";
-    this.#notify(permit, error);
-  }
-
-  #notify(permit: Permit, error: RpcError | undefined): void {
-    const { onTurn, deadline: { token } } = permit;
-    permit.onTurn = undefined;
-    this.#needsReport = true;
-    if (token !== undefined) onListenerDone(token);
-    onTurn?.(error);
+  protected describeOverload(): string {
+    return `the store is overloaded, with ${this.#inFlight} requests in flight and ` +
+      `${this.queue.length - 1} waiting; the request was not sent`;
   }
 
   /** Creates the error of a request that was not sent. */
@@ -450,23 +380,6 @@ export class Lane {
       code: kind === "overloaded" ? GRPC.RESOURCE_EXHAUSTED : GRPC.UNAVAILABLE,
       context: { method, address },
     });
-  }
-
-  #report(now: number): void {
-    const { size } = this.#window;
-    this.#deps.observer?.({
-      type: "admission",
-      address: this.#address,
-      lane: this.#name,
-      window: size === Infinity ? undefined : Math.floor(size),
-      waiting: this.#queue.length,
-      queueMs: this.#queueMs,
-      rejected: this.#rejected,
-    });
-    // A report of waiting requests is followed by one without them.
-    this.#needsReport = this.#queue.length > 0 || this.#queueMs > 0;
-    this.#reportedAt = now;
-    this.#queueMs = this.#rejected = 0;
   }
 }
 
@@ -484,6 +397,11 @@ const UNPROVEN_READS = 5_000;
 const MIN_UNPROVEN_WRITES = 128;
 /** How many requests may wait for a store that is not overloaded, when the client is near `maxPendingCalls`. */
 const MAX_CROWDED_LENGTH = 4_096;
+/** About 25 MB of transactions or of other calls. */
+const MAX_BACKLOG = { reads: 4_096, writes: 1_024 };
+const MAX_ROOM = 256;
+const SMALL_WINDOW = 16;
+const SMALL_WINDOW_ROOM = 2_048;
 const PROVEN_PER_RESPONSE = 3;
 /** The limits rise only while the requests in flight would finish within this fraction of the timeout. */
 const MAX_DRAIN_RATIO = 1 / 5;
@@ -496,7 +414,5 @@ const MIN_PARKING_MS = 100;
 const CALM_MS = 500;
 /** Fewer requests in flight cannot overload a store. */
 const MIN_BRAKING_REQUESTS = 8;
-const EXPIRY_LEAD_MS = 5;
 /** A shorter timeout does not show that the store has stopped responding. */
 const SILENCE_MS = 1_000;
-const REPORT_INTERVAL_MS = 100;

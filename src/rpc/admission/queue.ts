@@ -19,6 +19,7 @@ export interface Queued {
   readonly work: Work;
   readonly bytes: number;
   readonly isFinishing: boolean;
+  readonly timeoutMs: number;
   /** The latest time at which it can be sent. */
   readonly expiresAt: number;
   queuedAt: number;
@@ -33,6 +34,8 @@ export class WaiterList<W extends Queued> {
   last: W | undefined;
   length = 0;
   bytes = 0;
+  /** The members that belong to a `client.transaction()`. */
+  transactions = 0;
 
   push(waiter: W): void {
     waiter.list = this;
@@ -42,6 +45,7 @@ export class WaiterList<W extends Queued> {
     this.last = waiter;
     this.length++;
     this.bytes += waiter.bytes;
+    if (waiter.work.deadlineAt !== Infinity) this.transactions++;
   }
 
   remove(waiter: W): void {
@@ -53,6 +57,7 @@ export class WaiterList<W extends Queued> {
     waiter.list = waiter.previous = waiter.next = undefined;
     this.length--;
     this.bytes -= waiter.bytes;
+    if (waiter.work.deadlineAt !== Infinity) this.transactions--;
   }
 }
 
@@ -78,6 +83,11 @@ export class AdmissionQueue<W extends Queued> {
   #growthStreak = 0;
   /** The decaying sum of that growth. The overload ends when it is no longer positive. */
   #excess = 0;
+
+  /** The transactions that wait in order to send their first request. */
+  get newTransactions(): number {
+    return this.#new.transactions;
+  }
 
   add(waiter: W, now: number): void {
     if (this.length++ === 0 && now - this.#intervalStart > 2 * INTERVAL_MS) {
@@ -154,11 +164,11 @@ export class AdmissionQueue<W extends Queued> {
    * Under sustained overload, returns the oldest waiter of the backlog if it would expire even if the load ended
    * now, or if the backlog is too large.
    */
-  hopeless(now: number): W | undefined {
+  hopeless(now: number, maxLength: number): W | undefined {
     const { first, length, bytes } = this.#backlog;
     if (first === undefined || this.#growthStreak < SUSTAINED_INTERVALS) return undefined;
     const isTooLate = this.#rate > 0 && now + length / this.#rate > first.expiresAt;
-    return isTooLate || bytes > MAX_BACKLOG_BYTES ? first : undefined;
+    return isTooLate || length > maxLength || bytes > MAX_BACKLOG_BYTES ? first : undefined;
   }
 
   #remove(waiter: W): void {
@@ -190,8 +200,9 @@ export class AdmissionQueue<W extends Queued> {
       (this.#started.length + this.#new.length) / this.#sent,
       this.#starts > 0 ? this.#new.length / this.#starts : 0,
     );
+    const maxWaitMs = Math.min((this.#new.first?.timeoutMs ?? Infinity) / 2, MAX_ORDERED_WAIT_MS);
     if (this.#excess === 0) this.isOverloaded = false;
-    else if (this.#growthStreak > 1 && waitMs > MAX_ORDERED_WAIT_MS) this.isOverloaded = true;
+    else if (this.#growthStreak > 1 && waitMs > maxWaitMs) this.isOverloaded = true;
     this.#startInterval(now);
   }
 

@@ -92,3 +92,19 @@ test("a pipelined transaction's flushes go before new calls during an overload",
     assert.ok(Math.max(...flushesMs) < 500, `${flushesMs}`);
   }, { stores: 1, storeCapacity: CAPACITY });
 });
+
+test("near maxPendingCalls, a write whose response was lost is still retried", SLOW, async () => {
+  await withVirtualCluster(async ({ open, cluster, sleep }) => {
+    const client = await open({ timeoutMs: 20_000, maxPendingCalls: 100 });
+    await client.transaction((txn) => txn.put("first", "value"));
+    const release = Promise.withResolvers<void>();
+    const others = times(17, () => client.transaction(() => release.promise));
+    cluster.faults.add({ method: "KvPrewrite" }, { type: "cut", isExecuted: true });
+    const call = client.transaction((txn) => txn.put("key", "value")).then(() => "ok", (error) => error.kind);
+    await sleep(2_000);
+    cluster.faults.clear();
+    assert.equal(await call, "ok");
+    release.resolve();
+    await others;
+  }, { stores: 1 });
+});

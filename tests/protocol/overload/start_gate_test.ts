@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+// Transactions that could only wait do so before they start. In virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Client } from "../../../mod.ts";
+import { rejectsKind } from "../../helpers/error_kind.ts";
+import { countOutcomes, goodput, offerLoad, recoverySeconds } from "../../helpers/offered_load.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+
+const SLOW = { timeout: 300_000 };
+/** A store that serves 1,000 requests per second. */
+const storeCapacity = { serviceMs: 20, concurrency: 20 };
+
+/** Runs read-only transactions, and records how many callbacks run at the same time. */
+function readers(client: Client): { read: (key: unknown) => Promise<void>; peak: () => number } {
+  let [running, peak] = [0, 0];
+  const read = (key: unknown): Promise<void> =>
+    client.transaction(async (txn) => {
+      peak = Math.max(peak, ++running);
+      await txn.get(`${key}`).finally(() => running--);
+    });
+  return { read, peak: () => peak };
+}
+
+test("a stream of transactions that the store can finish in time is not rejected", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { read, peak } = readers(await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 20_000 }));
+    await read("first");
+    assert.deepEqual(countOutcomes(await offerLoad(fixture, [[5_000, 2]], read)), { ok: 10_000 });
+    assert.ok(peak() < 2_500, `${peak()}`);
+  }, { stores: 1, storeCapacity });
+});
+
+test("during a sustained overload, the excess is rejected without running its callback", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    let rejected = 0;
+    const client = await fixture.open({
+      timeoutMs: 20_000,
+      observe: (event) =>
+        void (event.type === "admission" && event.address === "" && (rejected += event.rejected)),
+    });
+    const { read, peak } = readers(client);
+    await read("first");
+    let [pending, latePeak] = [0, 0];
+    const records = await offerLoad(fixture, [[3_000, 10], [500, 5]], (index) => {
+      if (++pending > latePeak && index > 20_000) latePeak = pending;
+      return read(index).finally(() => pending--);
+    });
+    assert.ok(peak() < 1_500, `${peak()} callbacks`);
+    assert.ok(latePeak < 6_000, `${latePeak} pending`);
+    assert.ok(goodput(records, 5, 10) >= 950, `${goodput(records, 5, 10)}`);
+    assert.ok(recoverySeconds(records, 10) <= 1, `${recoverySeconds(records, 10)}`);
+    assert.equal(rejected, countOutcomes(records)["overloaded"]);
+  }, { stores: 1, storeCapacity });
+});
+
+test("a queue at one store does not delay the first transaction on another", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { cluster, clock } = fixture;
+    await cluster.split("m");
+    for (const [index, { id }] of cluster.stores().slice(0, 2).entries()) {
+      await cluster.transferLeader(index === 0 ? "a" : "z", id);
+    }
+    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    const load = offerLoad(fixture, [[4_000, 1]], (index) => read(`a/${index}`));
+    await fixture.sleep(990);
+    const startedAt = clock.now();
+    await read("z");
+    assert.ok(clock.now() - startedAt < 50, `${clock.now() - startedAt}`);
+    assert.deepEqual(countOutcomes(await load), { ok: 4_000 });
+  }, { stores: 3, storeCapacity });
+});
+
+test("a transaction that waits to start ends with its signal, its timeout or the client", SLOW, async () => {
+  await withVirtualCluster(async ({ open, cluster, sleep }) => {
+    const client = await open({ timeoutMs: 20_000 });
+    const { read } = readers(client);
+    await read("first");
+    cluster.stallTso(10_000);
+    const others = Promise.allSettled(Array.from({ length: 4_096 }, (_, index) => read(index)));
+    const unreachable = (): never => assert.fail("the callback ran");
+    const controller = new AbortController();
+    const aborted = client.transaction(unreachable, { signal: controller.signal });
+    const closed = rejectsKind(client.transaction(unreachable), "closed");
+    const error = await rejectsKind(client.transaction(unreachable, { timeoutMs: 400 }), "overloaded");
+    assert.match(error.message, /4096 others are waiting for a timestamp from PD/);
+    assert.equal(error.retry, "call");
+    controller.abort();
+    await assert.rejects(aborted, (reason) => reason === controller.signal.reason);
+    await sleep(1);
+    await client.close({ timeoutMs: 0 });
+    await Promise.all([closed, others]);
+  }, { stores: 1 });
+});
+
+test("transactions that fail to get a timestamp make room for others", SLOW, async () => {
+  await withVirtualCluster(async ({ open, cluster, sleep }) => {
+    const client = await open({ timeoutMs: 500 });
+    const { read } = readers(client);
+    await read("first");
+    cluster.stallTso(1_000);
+    const results = await Promise.allSettled(Array.from({ length: 4_200 }, (_, index) => read(index)));
+    assert.ok(results.every(({ status }) => status === "rejected"));
+    await sleep(1_000);
+    await read("last");
+  }, { stores: 1 });
+});
+
+test("callbacks that wait for each other or for inner transactions all start", SLOW, async () => {
+  await withVirtualCluster(async ({ open }) => {
+    const client = await open({ timeoutMs: 20_000 });
+    const barrier = Promise.withResolvers<void>();
+    let arrived = 0;
+    await Promise.all(Array.from({ length: 5_000 }, (_, index) =>
+      client.transaction(async () => {
+        await client.transaction((inner) => inner.get(`${index}`));
+        if (++arrived === 5_000) barrier.resolve();
+        await barrier.promise;
+      })));
+  }, { stores: 1, storeCapacity });
+});
