@@ -8,6 +8,7 @@ import type { StoreCache } from "../region/cache/stores.ts";
 import type { LockResolver } from "../txn/locks/lock_resolver.ts";
 import type { TxnSession } from "../txn/session.ts";
 import type { FeedStreams } from "./feed_streams.ts";
+import type { probeKey, resolveRegionLocks } from "./region_locks.ts";
 
 export interface FeedDependencies {
   readonly session: TxnSession;
@@ -16,6 +17,9 @@ export interface FeedDependencies {
   readonly stores: Pick<StoreCache, "onSendFailure">;
   readonly locks: LockResolver;
   readonly keys: ApiKeyCodec;
+  /** These two are not imported, because a bundler wraps every module that lazily loaded code imports. */
+  readonly probeKey: typeof probeKey;
+  readonly resolveRegionLocks: typeof resolveRegionLocks;
 }
 
 export function feedOperation({ session }: FeedDependencies, signal: AbortSignal): Operation {

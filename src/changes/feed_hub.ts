@@ -3,10 +3,7 @@
 import { type Permit, Semaphore } from "../async/sync/semaphore.ts";
 import { SingleFlight } from "../async/sync/single_flight.ts";
 import type { Deadline } from "../async/time/deadline.ts";
-import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
-import * as COMMANDS from "../rpc/commands/descriptors.ts";
-import { convertKeyError } from "../txn/locks/key_error.ts";
 import { defaultMemoryLimit } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { BufferBudget } from "./buffer_budget.ts";
@@ -86,20 +83,12 @@ export class FeedHub {
     signal: AbortSignal,
   ): Promise<void> {
     if (this.#isApiChecked) return;
-    const { routing, settings: { revealKeys } } = this.#deps.session;
     await this.#apiChecks.run(region.id, {
       deadline: feedOperation(this.#deps, signal).deadline,
       action: "check the API version",
       run: async (flightSignal) => {
         const key = start.length === 0 ? FIRST_KEY : start;
-        const request = routing.sender.request(COMMANDS.KvGet, { key, version: ts });
-        const { error } = await sendToKey(routing, key, {
-          request,
-          operation: feedOperation(this.#deps, flightSignal),
-        });
-        if (error !== undefined && error.locked === undefined) {
-          throw convertKeyError(error, { method: "KvGet", revealKeys });
-        }
+        await this.#deps.probeKey(this.#deps, { key, version: ts }, feedOperation(this.#deps, flightSignal));
         this.#isApiChecked = true;
       },
     });

@@ -18,7 +18,6 @@ import type { CommitIndex } from "./commit_index.ts";
 import { classifyFeedError, classifyStatus, type FeedFailure, messageOf } from "./feed_error.ts";
 import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
 import { RangeIndex } from "./range_index.ts";
-import { resolveRegionLocks } from "./region_locks.ts";
 import { type MemoryQuota, type RowChange, RowMatcher } from "./row_matcher.ts";
 
 /**
@@ -364,7 +363,7 @@ export class RegionFeed {
       const operation = feedOperation(this.#deps, this.#abortController.signal);
       const startedAt = this.#now;
       const onLocks = (): void => void (this.#stallReason ??= "the client is resolving its locks");
-      const oldestLockTs = await resolveRegionLocks(
+      const oldestLockTs = await this.#deps.resolveRegionLocks(
         this.#deps,
         { range: region, prewrites: matcher.pending(), onLocks },
         operation,

@@ -72,3 +72,16 @@ export async function resolveRegionLocks(
   }
   return oldestLockTs;
 }
+
+/** Reads a key only to see whether the store accepts the request. A lock is no error. */
+export async function probeKey(
+  { session: { routing, settings: { revealKeys } } }: FeedDependencies,
+  body: { readonly key: Uint8Array; readonly version: bigint },
+  operation: Operation,
+): Promise<void> {
+  const request = routing.sender.request(COMMANDS.KvGet, body);
+  const { error } = await sendToKey(routing, body.key, { request, operation });
+  if (error !== undefined && error.locked === undefined) {
+    throw convertKeyError(error, { method: "KvGet", revealKeys });
+  }
+}

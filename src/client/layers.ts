@@ -12,6 +12,7 @@ import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import type { FeedDependencies } from "../changes/feed_dependencies.ts";
+import { probeKey, resolveRegionLocks } from "../changes/region_locks.ts";
 import { createScopedGcClient, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
 import { createPd, type Pd } from "../pd/client.ts";
@@ -125,6 +126,8 @@ function createFeedFactory(core: CoreLayers): ClientLayers["feeds"] {
       stores,
       streams: await (streams ??= openStreams()),
       keys: createKeyCodec(settings, keyspace, mode),
+      probeKey,
+      resolveRegionLocks,
     };
   };
 }
