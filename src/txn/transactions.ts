@@ -137,7 +137,7 @@ export class Transactions {
         // therefore fails instead, and the retry waits with pessimistic locks.
         const abortOnLockWait = !isPessimistic && canLock && (canRetry || hooks.hasPreLocks);
         const rangeLockRole = hooks.hasPreLocks ? "holds" : canRetry ? "yields" : undefined;
-        const attemptSettings = { ...settings, isPessimistic, abortOnLockWait, rangeLockRole };
+        const attemptSettings: TxnSettings = { ...settings, isPessimistic, abortOnLockWait, rangeLockRole };
         let core: TransactionCore;
         try {
           core = await this.#open(attemptSettings, attemptOperation, hooks);
