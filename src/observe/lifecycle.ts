@@ -75,6 +75,8 @@ async function run<T>(
       ? work(operation)
       : runInSpan(() => runTraced(call, operation, work)));
   } catch (error) {
+    // Rejecting a promise before it has a handler is slow, and an overloaded client rejects most calls.
+    if (!call.isInFlight) await undefined;
     throw withCallerFrames(call.fail(error));
   } finally {
     call.leave();
@@ -111,7 +113,7 @@ export class PublicCall {
   /** Present if the call may emit `slow-call`. */
   readonly #times: LatencyBreakdown | undefined;
   #error: ErrorKind | "other" | undefined;
-  #isInFlight = false;
+  isInFlight = false;
 
   constructor(client: CallEnvironment, { name, options, defaults, work }: OperationInit) {
     this.#client = client;
@@ -128,7 +130,7 @@ export class PublicCall {
   /** Counts the call as in flight. Throws if the client is closing. */
   enter(): void {
     enter(this.#client, this.#name);
-    this.#isInFlight = true;
+    this.isInFlight = true;
   }
 
   /** Creates the operation; see {@linkcode begin}. */
@@ -156,7 +158,7 @@ export class PublicCall {
   }
 
   leave(): void {
-    if (this.#isInFlight) leave(this.#client, this.#name, this.#error);
+    if (this.isInFlight) leave(this.#client, this.#name, this.#error);
   }
 
   /** Emits `call`, and `slow-call` if it applies. */

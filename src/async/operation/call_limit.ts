@@ -117,10 +117,19 @@ export class CallLimit {
   }
 
   #reject(message: string, cause?: unknown): never {
-    const error = new TikvError("overloaded", message, { cause });
+    const error = overloadedError(message, cause);
     this.#options.onRejected(error);
     throw error;
   }
+}
+
+/** Has no stack trace, which would take a third of the CPU time of a rejection. */
+function overloadedError(message: string, cause: unknown): TikvError {
+  const limit: unknown = Reflect.get(Error, "stackTraceLimit");
+  Reflect.set(Error, "stackTraceLimit", 0);
+  const error = new TikvError("overloaded", message, { cause });
+  Reflect.set(Error, "stackTraceLimit", limit);
+  return error;
 }
 
 function weightOf(name: string): number {

@@ -28,11 +28,14 @@ export interface WriteSizes {
 export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof BufferLimits, number>> {
   const { maxEntryBytes = Infinity, maxTotalBytes = Infinity, maxKeys = Infinity } = limits;
   const resolvedLimits = { maxEntryBytes, maxTotalBytes, maxKeys };
-  for (const [name, limit] of Object.entries(resolvedLimits)) {
+  for (const name of LIMIT_NAMES) {
+    const limit = resolvedLimits[name];
     if (!(limit >= 0)) throw new RangeError(`Cannot use ${name} ${limit}: expected 0 or more`);
   }
   return resolvedLimits;
 }
+
+const LIMIT_NAMES = ["maxEntryBytes", "maxTotalBytes", "maxKeys"] as const;
 
 /**
  * Throws `too-large` if a write would exceed a limit. Call it before modifying the buffer; client-go checks
