@@ -47,7 +47,7 @@ import {
   RAW_KEYS,
 } from "./feed_error.ts";
 import { type FeedHub, getOrCreateHub } from "./feed_hub.ts";
-import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
+import type { FeedDependencies } from "./feed_dependencies.ts";
 import { Frontier, type KeySpan } from "./frontier.ts";
 import { RESOLVE_LOCKS_AFTER_MS } from "./region_feed.ts";
 import type { RowChange } from "./row_matcher.ts";
@@ -210,7 +210,7 @@ export class ChangeFeed {
       const { regions } = this.#deps;
       let region = regions.peek(span.start);
       if (region === undefined) {
-        const operation = feedOperation(this.#deps, signal);
+        const operation = this.#deps.createOperation(signal);
         if (isRemainder) await regions.loadPage(span, operation);
         region = await regions.locate(span.start, operation);
       }
@@ -357,7 +357,7 @@ export class ChangeFeed {
     this.#needsGcCheck = false;
     try {
       const safePoint = await this.#options.safePoint(
-        feedOperation(this.#deps, this.#abortController.signal),
+        this.#deps.createOperation(this.#abortController.signal),
       );
       if (this.#failure !== undefined) return;
       if (safePoint > this.#resolvedTs) {

@@ -17,12 +17,13 @@ export interface FeedDependencies {
   readonly stores: Pick<StoreCache, "onSendFailure">;
   readonly locks: LockResolver;
   readonly keys: ApiKeyCodec;
-  /** These two are not imported, because a bundler wraps every module that lazily loaded code imports. */
+  // The following are not imported, because a bundler wraps every module that lazily loaded code imports.
+  readonly createOperation: (signal: AbortSignal) => Operation;
   readonly probeKey: typeof probeKey;
   readonly resolveRegionLocks: typeof resolveRegionLocks;
 }
 
-export function feedOperation({ session }: FeedDependencies, signal: AbortSignal): Operation {
+export function feedOperation(session: TxnSession, signal: AbortSignal): Operation {
   const { environment, observe: observer } = session.settings;
   const deadline = Deadline.after(environment.clock, OPERATION_TIMEOUT_MS, signal);
   return new Operation("changes", { deadline, environment, observer });

@@ -8,7 +8,7 @@ import { defaultMemoryLimit } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { BufferBudget } from "./buffer_budget.ts";
 import { CommitIndex } from "./commit_index.ts";
-import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
+import type { FeedDependencies } from "./feed_dependencies.ts";
 import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";
 import type { MemoryQuota } from "./row_matcher.ts";
 
@@ -84,11 +84,11 @@ export class FeedHub {
   ): Promise<void> {
     if (this.#isApiChecked) return;
     await this.#apiChecks.run(region.id, {
-      deadline: feedOperation(this.#deps, signal).deadline,
+      deadline: this.#deps.createOperation(signal).deadline,
       action: "check the API version",
       run: async (flightSignal) => {
         const key = start.length === 0 ? FIRST_KEY : start;
-        await this.#deps.probeKey(this.#deps, { key, version: ts }, feedOperation(this.#deps, flightSignal));
+        await this.#deps.probeKey(this.#deps, { key, version: ts }, this.#deps.createOperation(flightSignal));
         this.#isApiChecked = true;
       },
     });

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { onAborted } from "../async/sync/abort.ts";
+import { anySignal, onAborted } from "../async/sync/abort.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { Timer } from "../async/time/clock.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
-import { anySignal } from "../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp, timestampOf } from "../types.ts";
 import type { GcBarrierHandle, GcBarrierOptions } from "../admin/gc/barrier_handle.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";

@@ -16,7 +16,7 @@ import { MAX_TS, timestampOf } from "../types.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
 import type { CommitIndex } from "./commit_index.ts";
 import { classifyFeedError, classifyStatus, type FeedFailure, messageOf } from "./feed_error.ts";
-import { type FeedDependencies, feedOperation } from "./feed_dependencies.ts";
+import type { FeedDependencies } from "./feed_dependencies.ts";
 import { RangeIndex } from "./range_index.ts";
 import { type MemoryQuota, type RowChange, RowMatcher } from "./row_matcher.ts";
 
@@ -223,7 +223,7 @@ export class RegionFeed {
       onError: (error) => this.#fail(members, classifyFeedError(error)),
       onStreamClosed: (status) => {
         // Trigger a health check of the store, so that its regions are reloaded if it is down.
-        stores.onSendFailure(this.#store, feedOperation(this.#deps, session.closing).deadline).catch(
+        stores.onSendFailure(this.#store, this.#deps.createOperation(session.closing).deadline).catch(
           () => {},
         );
         this.#fail(this.#members, classifyStatus(status, address));
@@ -360,7 +360,7 @@ export class RegionFeed {
         new Deadline(clock, Infinity, this.#abortController.signal),
         "scan locks",
       );
-      const operation = feedOperation(this.#deps, this.#abortController.signal);
+      const operation = this.#deps.createOperation(this.#abortController.signal);
       const startedAt = this.#now;
       const onLocks = (): void => void (this.#stallReason ??= "the client is resolving its locks");
       const oldestLockTs = await this.#deps.resolveRegionLocks(

@@ -11,7 +11,7 @@ import type { TxnLayers } from "../admin/context.ts";
 import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";
-import type { FeedDependencies } from "../changes/feed_dependencies.ts";
+import { type FeedDependencies, feedOperation } from "../changes/feed_dependencies.ts";
 import { probeKey, resolveRegionLocks } from "../changes/region_locks.ts";
 import { createScopedGcClient, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
@@ -126,6 +126,7 @@ function createFeedFactory(core: CoreLayers): ClientLayers["feeds"] {
       stores,
       streams: await (streams ??= openStreams()),
       keys: createKeyCodec(settings, keyspace, mode),
+      createOperation: (signal) => feedOperation(session, signal),
       probeKey,
       resolveRegionLocks,
     };

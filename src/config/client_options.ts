@@ -322,7 +322,7 @@ export interface ClientOptions {
   readonly maxInFlightRequests?: number | undefined;
   /**
    * Maximum pending calls, whatever they wait for; further calls fail with `overloaded`. A
-   * `transaction()` counts as five, including the calls inside it. If the limit is above 1,024, the largest group
+   * `transaction()` that has started counts as five, including the calls inside it. If the limit is above 1,024, the largest group
    * of calls that were started at once, as with `Promise.all()`, does not count.
    *
    * @default {65536} bounds memory use during an overload or an outage

@@ -9,7 +9,7 @@ import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, ROOT_CODEC, subCodec } from "../codec/coding.ts";
 import { checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
-import { anySignal } from "../observe/lifecycle.ts";
+import { anySignal } from "../async/sync/abort.ts";
 import type { Timestamp } from "../types.ts";
 import { LogFollower } from "./follower.ts";
 import { type LogLayout, POSITION_OPTION } from "./layout.ts";

@@ -6,7 +6,7 @@ import { attachToJson } from "../bytes/json_form.ts";
 import { getInternals } from "../client/internals.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ValueOut } from "../codec/coding.ts";
-import { anySignal } from "../observe/lifecycle.ts";
+import { anySignal } from "../async/sync/abort.ts";
 import type { CallOptions, Entry, Timestamp } from "../types.ts";
 import { LogDecodeError } from "./errors.ts";
 import {

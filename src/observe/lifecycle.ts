@@ -8,7 +8,7 @@ import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Operation } from "../async/operation/operation.ts";
 import type { Tracing } from "../async/operation/tracing.ts";
 import type { Work } from "../async/operation/work.ts";
-import { nativeSignal } from "../async/sync/abort.ts";
+import { anySignal } from "../async/sync/abort.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { BurstLimiter } from "../async/time/time_slice.ts";
 import { checkSignal, checkTimeout } from "../config/checks.ts";
@@ -65,8 +65,10 @@ async function run<T>(
   call: PublicCall,
   work: (operation: Operation) => Promise<T>,
 ): Promise<T> {
+  let isAdmitted = false;
   try {
     call.enter();
+    isAdmitted = true;
     const delay = limiter?.enter();
     if (delay !== undefined) await delay;
     const operation = call.begin();
@@ -76,7 +78,7 @@ async function run<T>(
       : runInSpan(() => runTraced(call, operation, work)));
   } catch (error) {
     // Rejecting a promise before it has a handler is slow, and an overloaded client rejects most calls.
-    if (!call.isInFlight) await undefined;
+    if (!isAdmitted) await undefined;
     throw withCallerFrames(call.fail(error));
   } finally {
     call.leave();
@@ -113,7 +115,7 @@ export class PublicCall {
   /** Present if the call may emit `slow-call`. */
   readonly #times: LatencyBreakdown | undefined;
   #error: ErrorKind | "other" | undefined;
-  isInFlight = false;
+  #isInFlight = false;
 
   constructor(client: CallEnvironment, { name, options, defaults, work }: OperationInit) {
     this.#client = client;
@@ -130,7 +132,7 @@ export class PublicCall {
   /** Counts the call as in flight. Throws if the client is closing. */
   enter(): void {
     enter(this.#client, this.#name);
-    this.isInFlight = true;
+    this.#isInFlight = true;
   }
 
   /** Creates the operation; see {@linkcode begin}. */
@@ -158,7 +160,7 @@ export class PublicCall {
   }
 
   leave(): void {
-    if (this.isInFlight) leave(this.#client, this.#name, this.#error);
+    if (this.#isInFlight) leave(this.#client, this.#name, this.#error);
   }
 
   /** Emits `call`, and `slow-call` if it applies. */
@@ -328,12 +330,4 @@ export function mergeCallOptions(outer: CallOptions, { timeoutMs, signal }: Call
     timeoutMs: timeoutMs === undefined ? outer.timeoutMs : checkTimeout("timeoutMs", timeoutMs),
     signal: anySignal(outer.signal, signal),
   };
-}
-
-export function anySignal(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
-  const nativeA = nativeSignal(a);
-  const nativeB = nativeSignal(b);
-  return nativeA === undefined || nativeB === undefined
-    ? nativeA ?? nativeB
-    : AbortSignal.any([nativeA, nativeB]);
 }

@@ -14,7 +14,8 @@ import {
 import { isVersioned } from "../codec/schema_codec.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
-import { anySignal, runCompound } from "../observe/lifecycle.ts";
+import { anySignal } from "../async/sync/abort.ts";
+import { runCompound } from "../observe/lifecycle.ts";
 import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";

@@ -125,10 +125,11 @@ export class CallLimit {
 
 /** Has no stack trace, which would take a third of the CPU time of a rejection. */
 function overloadedError(message: string, cause: unknown): TikvError {
-  const limit: unknown = Reflect.get(Error, "stackTraceLimit");
-  Reflect.set(Error, "stackTraceLimit", 0);
+  const name = "stackTraceLimit";
+  const limit: unknown = Reflect.get(Error, name);
+  Reflect.set(Error, name, 0);
   const error = new TikvError("overloaded", message, { cause });
-  Reflect.set(Error, "stackTraceLimit", limit);
+  Reflect.set(Error, name, limit);
   return error;
 }
 

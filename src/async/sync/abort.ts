@@ -111,3 +111,11 @@ export function nativeSignal(signal: AbortSignal | undefined): AbortSignal | und
 function isNative(signal: unknown): boolean {
   return signal instanceof AbortSignal;
 }
+
+export function anySignal(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
+  const nativeA = nativeSignal(a);
+  const nativeB = nativeSignal(b);
+  return nativeA === undefined || nativeB === undefined
+    ? nativeA ?? nativeB
+    : AbortSignal.any([nativeA, nativeB]);
+}

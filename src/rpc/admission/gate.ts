@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { CallLimit } from "../../async/operation/call_limit.ts";
+import type { Work } from "../../async/operation/work.ts";
 import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -9,7 +10,7 @@ import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import type { LagMeter } from "../../async/time/lag_meter.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf, Observer } from "../../observe/events.ts";
-import { AdmissionQueue, type Queued } from "./queue.ts";
+import { AdmissionQueue, type Queued, type WaiterList } from "./queue.ts";
 
 export interface GateDeps {
   readonly clock: Clock;
@@ -20,10 +21,41 @@ export interface GateDeps {
 }
 
 /** A request or a transaction in the queue of a gate. */
-export interface Waiter extends Queued, HeapEntry, AbortListener {
+export class Waiter implements Queued, HeapEntry, AbortListener {
+  readonly work: Work;
   readonly deadline: Deadline;
+  readonly timeoutMs: number;
+  bytes = 0;
+  isFinishing = false;
+  expiresAt: number;
+  heapIndex = -1;
+  queuedAt = 0;
+  list: WaiterList<this> | undefined;
+  previous: this | undefined;
+  next: this | undefined;
   /** Set only while it waits. */
   onTurn: ((error?: TikvError) => void) | undefined;
+  readonly #gate: { cancel(waiter: Waiter): void };
+
+  constructor(
+    gate: { cancel(waiter: Waiter): void },
+    { work, deadline, timeoutMs }: Pick<Waiter, "work" | "deadline" | "timeoutMs">,
+  ) {
+    this.#gate = gate;
+    this.work = work;
+    this.deadline = deadline;
+    this.timeoutMs = timeoutMs;
+    this.expiresAt = Math.min(deadline.at, work.deadlineAt);
+  }
+
+  /** Part of `AbortListener`. */
+  get isDone(): boolean {
+    return this.onTurn === undefined;
+  }
+
+  onAbort(): void {
+    this.#gate.cancel(this);
+  }
 }
 
 /** A queue whose waiters pass when there is room for them, and are rejected when they run out of time. */
@@ -57,7 +89,7 @@ export abstract class Gate<W extends Waiter> {
   protected abstract describeOverload(): string;
   protected abstract get windowSize(): number;
   protected abstract get latencyMs(): number;
-  protected abstract isTooLate(waiter: W, now: number): boolean;
+  protected isTooLate?(waiter: W, now: number): boolean;
   protected abstract hasRoom(waiter: W, now: number): boolean;
   protected abstract pass(waiter: W, now: number): void;
 
@@ -105,7 +137,7 @@ export abstract class Gate<W extends Waiter> {
       this.reject(waiter, now);
     }
     while ((waiter = queue.peek(now)) !== undefined) {
-      if (this.isTooLate(waiter, now)) this.reject(waiter, now);
+      if (this.isTooLate?.(waiter, now)) this.reject(waiter, now);
       else if (this.hasRoom(waiter, now)) this.#pass(waiter, now);
       else break;
     }

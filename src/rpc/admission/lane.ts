@@ -7,7 +7,7 @@ import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
-import { Gate, type GateDeps, type Waiter } from "./gate.ts";
+import { Gate, type GateDeps, Waiter } from "./gate.ts";
 import { WaiterList } from "./queue.ts";
 import { CongestionWindow, type Sample, toleratedDelayMs } from "./window.ts";
 
@@ -38,16 +38,10 @@ export interface Slot {
 }
 
 /** One request's place in a lane: first in the queue, if the window is full, and then in the window. */
-export class Permit implements Slot, Sample, Waiter, WaitingRequest {
+export class Permit extends Waiter implements Slot, Sample, WaitingRequest {
   readonly command: Descriptor<unknown, unknown>;
-  readonly work: Work;
-  readonly deadline: Deadline;
-  readonly timeoutMs: number;
   readonly isWrite: boolean;
-  readonly isFinishing: boolean;
   readonly isUrgent: boolean;
-  bytes: number;
-  expiresAt: number;
   /** A `parked` request presumably waits for a lock or an interceptor, and no longer counts as in flight. */
   state: "unsent" | "sent" | "parked" | "done" = "unsent";
   /** Whether the channel has the request, and will call `settle()`. */
@@ -58,38 +52,21 @@ export class Permit implements Slot, Sample, Waiter, WaitingRequest {
   inFlight = 0;
   latencyMs = 0;
   outcome: Sample["outcome"] = "served";
-  heapIndex = -1;
-  queuedAt = 0;
-  list: WaiterList<this> | undefined;
-  previous: this | undefined;
-  next: this | undefined;
-  onTurn: Waiter["onTurn"];
   readonly #lane: Lane;
 
-  constructor(lane: Lane, { command, work, deadline, timeoutMs, bytes, isUrgent }: PermitRequest) {
+  constructor(lane: Lane, request: PermitRequest) {
+    super(lane, request);
+    const { command, work, bytes, isUrgent } = request;
     this.#lane = lane;
     this.command = command;
-    this.work = work;
-    this.deadline = deadline;
-    this.timeoutMs = timeoutMs;
     this.bytes = bytes;
     this.isUrgent = isUrgent;
     this.isWrite = command.isWrite;
     this.isFinishing = isUrgent || command.cost.endsLocks || (command.cost.writesData && work.hasLocks);
-    this.expiresAt = Math.min(deadline.at, work.deadlineAt);
-  }
-
-  /** Part of `AbortListener`. */
-  get isDone(): boolean {
-    return this.onTurn === undefined;
   }
 
   enterChannel(): void {
     this.isInChannel = true;
-  }
-
-  onAbort(): void {
-    this.#lane.cancel(this);
   }
 
   onWorkStarted(): void {
@@ -321,7 +298,7 @@ export class Lane extends Gate<Permit> {
   }
 
   /** Whether a response is unlikely to arrive in time. A write needs a margin: it would be undetermined. */
-  protected isTooLate({ isWrite, work, expiresAt, timeoutMs }: Permit, now: number): boolean {
+  protected override isTooLate({ isWrite, work, expiresAt, timeoutMs }: Permit, now: number): boolean {
     const latencyMs = this.#latencyMs;
     const readMs = latencyMs + this.#deviationMs;
     const writeMs = Math.max(latencyMs + 4 * this.#deviationMs, PEAK_MARGIN * this.#peakMs);

@@ -6,49 +6,15 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import { Work } from "../../async/operation/work.ts";
 import { inNextTurn } from "../../async/time/clock.ts";
-import type { Deadline } from "../../async/time/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
-import { Gate, type GateDeps, type Waiter } from "./gate.ts";
-import type { WaiterList } from "./queue.ts";
+import { Gate, type GateDeps, Waiter } from "./gate.ts";
 
 export interface StartGateDeps extends GateDeps {
   /** Whether the stores' queues can take more than this many new transactions. */
   readonly storesHaveRoom: (count: number) => boolean;
 }
 
-class Start implements Waiter {
-  readonly work = NEW_WORK;
-  readonly bytes = 0;
-  readonly isFinishing = false;
-  readonly deadline: Deadline;
-  readonly timeoutMs: number;
-  readonly expiresAt: number;
-  heapIndex = -1;
-  queuedAt = 0;
-  list: WaiterList<this> | undefined;
-  previous: this | undefined;
-  next: this | undefined;
-  onTurn: Waiter["onTurn"];
-  readonly #gate: StartGate;
-
-  constructor(gate: StartGate, deadline: Deadline, onTurn: Waiter["onTurn"]) {
-    this.#gate = gate;
-    this.deadline = deadline;
-    this.onTurn = onTurn;
-    this.timeoutMs = deadline.at - deadline.startedAt;
-    this.expiresAt = deadline.at - Math.min(this.timeoutMs * MARGIN_RATIO, MAX_MARGIN_MS);
-  }
-
-  get isDone(): boolean {
-    return this.onTurn === undefined;
-  }
-
-  onAbort(): void {
-    this.#gate.cancel(this);
-  }
-}
-
-export class StartGate extends Gate<Start> {
+export class StartGate extends Gate<Waiter> {
   protected readonly windowSize: number = Infinity;
   protected readonly latencyMs = 0;
   readonly #deps: StartGateDeps;
@@ -73,7 +39,11 @@ export class StartGate extends Gate<Start> {
     const { deadline, times } = operation;
     const now = deadline.clock.now();
     return new Promise<TikvError | undefined>((resolve) => {
-      this.add(new Start(this, deadline, resolve), now, Infinity);
+      const timeoutMs = deadline.at - deadline.startedAt;
+      const waiter = new Waiter(this, { work: NEW_WORK, deadline, timeoutMs });
+      waiter.expiresAt -= Math.min(timeoutMs * MARGIN_RATIO, MAX_MARGIN_MS);
+      waiter.onTurn = resolve;
+      this.add(waiter, now, Infinity);
       this.wake();
     }).then((error) => {
       times?.addStep("turn", deadline.clock.now() - now);
@@ -95,17 +65,13 @@ export class StartGate extends Gate<Start> {
     inNextTurn(this.#deps.clock, this.#onTurn);
   }
 
-  error(_: Start, kind: ErrorKind, reason: string): TikvError {
+  error(_: Waiter, kind: ErrorKind, reason: string): TikvError {
     return new TikvError(kind, `Cannot start the transaction: ${reason}`);
   }
 
   protected describeOverload(): string {
     if (this.#starting >= MAX_STARTING) return `${this.#starting} others are waiting for a timestamp from PD`;
     return `the client or every store is overloaded, and ${this.queue.length - 1} others are waiting`;
-  }
-
-  protected isTooLate(): boolean {
-    return false;
   }
 
   protected hasRoom(): boolean {

@@ -8,7 +8,7 @@
 // - An undetermined transaction is never rolled back directly, because its primary may be committed.
 // - Once the committer has started, it cleans up the prewritten keys; until then this class releases the locks.
 
-import { onAborted } from "../../async/sync/abort.ts";
+import { anySignal, onAborted } from "../../async/sync/abort.ts";
 import { Canceler } from "../../async/sync/canceler.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Timer } from "../../async/time/clock.ts";
@@ -16,7 +16,7 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { TikvError } from "../../errors.ts";
-import { anySignal, observeCall, runOperation, spanFor } from "../../observe/lifecycle.ts";
+import { observeCall, runOperation, spanFor } from "../../observe/lifecycle.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { TxnSettings } from "./options.ts";
 import { WriteBuffer } from "../buffer/buffer.ts";
