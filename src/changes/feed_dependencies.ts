@@ -2,21 +2,16 @@
 
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
-import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreCache } from "../region/cache/stores.ts";
-import type { LockResolver } from "../txn/locks/lock_resolver.ts";
 import type { TxnSession } from "../txn/session.ts";
 import type { FeedStreams } from "./feed_streams.ts";
-import type { probeKey, resolveRegionLocks } from "./region_locks.ts";
+import type { probeKey, RegionLockDependencies, resolveRegionLocks } from "./region_locks.ts";
 
-export interface FeedDependencies {
-  readonly session: TxnSession;
+export interface FeedDependencies extends RegionLockDependencies {
   readonly streams: FeedStreams;
   readonly regions: Pick<RegionCache, "peek" | "loadPage" | "locate" | "invalidate" | "updateLeader">;
   readonly stores: Pick<StoreCache, "onSendFailure">;
-  readonly locks: LockResolver;
-  readonly keys: ApiKeyCodec;
   // The following are not imported, because a bundler wraps every module that lazily loaded code imports.
   readonly createOperation: (signal: AbortSignal) => Operation;
   readonly probeKey: typeof probeKey;

@@ -4,14 +4,22 @@ import { Op } from "../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { contains, type KeyRange } from "../bytes/key_range.ts";
+import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { convertKeyError } from "../txn/locks/key_error.ts";
+import type { LockResolver } from "../txn/locks/lock_resolver.ts";
 import { scanLocksUntruncated } from "../txn/locks/lock_scan.ts";
+import type { TxnSession } from "../txn/session.ts";
 import { MAX_TS } from "../types.ts";
-import type { FeedDependencies } from "./feed_dependencies.ts";
 import { RAW_KEYS } from "./feed_error.ts";
 import type { RowChange } from "./row_matcher.ts";
+
+export interface RegionLockDependencies {
+  readonly session: TxnSession;
+  readonly locks: LockResolver;
+  readonly keys: ApiKeyCodec;
+}
 
 export interface StalledRegion {
   readonly range: KeyRange;
@@ -26,7 +34,7 @@ export interface StalledRegion {
  * Returns the start timestamp of the oldest write lock found, or `MAX_TS`.
  */
 export async function resolveRegionLocks(
-  { session, locks, keys }: FeedDependencies,
+  { session, locks, keys }: RegionLockDependencies,
   { range, prewrites, onLocks }: StalledRegion,
   operation: Operation,
 ): Promise<bigint> {
@@ -75,7 +83,7 @@ export async function resolveRegionLocks(
 
 /** Reads a key only to see whether the store accepts the request. A lock is no error. */
 export async function probeKey(
-  { session: { routing, settings: { revealKeys } } }: FeedDependencies,
+  { session: { routing, settings: { revealKeys } } }: RegionLockDependencies,
   body: { readonly key: Uint8Array; readonly version: bigint },
   operation: Operation,
 ): Promise<void> {

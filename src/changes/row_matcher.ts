@@ -2,8 +2,6 @@
 // Converts a registration's rows to committed changes. TiKV sends a 2PC write as a prewrite row with the
 // values, and a commit row with the commitTs.
 
-import { create } from "@bufbuild/protobuf";
-import * as compact from "../../gen/compact.ts";
 import { Event_LogType, type Event_Row, Event_Row_OpType } from "../../gen/cdcpb_pb.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { KeyMap } from "../bytes/key_map.ts";
@@ -231,4 +229,9 @@ function rowSize({ key, value, oldValue }: Event_Row): number {
 /** The heap overhead of an unmatched row, including its map entry. */
 const ROW_OVERHEAD_BYTES = 800;
 /** Marks a key with several prewrites whose order is unknown. */
-const AMBIGUOUS: Event_Row = create(compact.cdcpb_Event_Row);
+const AMBIGUOUS = {
+  opType: Event_Row_OpType.UNKNOWN,
+  key: EMPTY,
+  value: EMPTY,
+  oldValue: EMPTY,
+} as Event_Row;

@@ -141,7 +141,7 @@ async function startFeeds(
     settings.environment.clock,
     import("../changes/reader.ts"),
   );
-  const feed = await layers.feeds(mode ?? (settings.dataMode === "raw" ? "raw" : "txn"));
+  const feed = layers.feeds(mode ?? (settings.dataMode === "raw" ? "raw" : "txn"));
   const txn = layers.admin();
   const context = {
     ...txn,

@@ -8,10 +8,10 @@ import { createLockScanner, type LockScanner } from "../admin/gc/collect.ts";
 import { createSafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { splitOnStores } from "../admin/store_split.ts";
 import type { TxnLayers } from "../admin/context.ts";
-import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";
 import { type FeedDependencies, feedOperation } from "../changes/feed_dependencies.ts";
+import { FeedStreams } from "../changes/feed_streams.ts";
 import { probeKey, resolveRegionLocks } from "../changes/region_locks.ts";
 import { createScopedGcClient, type PdGcState } from "../pd/api/gc.ts";
 import { PdMeta } from "../pd/metadata/meta.ts";
@@ -40,7 +40,7 @@ export interface ClientLayers extends CoreLayers {
   /** The transaction layers with those for GC, created on first use. */
   readonly admin: () => TxnLayers;
   /** The state shared by change feeds, created on first use. */
-  readonly feeds: (mode: "raw" | "txn") => Promise<FeedDependencies>;
+  readonly feeds: (mode: "raw" | "txn") => FeedDependencies;
   /** Returns the key ranges to which a GC state applies. */
   readonly gcScanner: (state: PdGcState) => LockScanner;
   /** The keyspace prefix of stored transactional keys. */
@@ -112,19 +112,21 @@ function createPdClient(core: CoreLayers, mode: DataMode): Pd {
 function createFeedFactory(core: CoreLayers): ClientLayers["feeds"] {
   const { transport, clusterId, stores, guard, keyspace, settings, closing } = core;
   const { environment: { clock }, connectionsPerStore: connectionIndex } = settings;
-  const openStreams = async (): Promise<FeedDependencies["streams"]> => {
-    const { FeedStreams } = await loadModule(clock, import("../changes/feed_streams.ts"));
-    return new FeedStreams({ transport, clock, clusterId, connectionIndex, closeSignal: closing });
-  };
-  let streams: ReturnType<typeof openStreams> | undefined;
-  return async (mode) => {
+  let streams: FeedStreams | undefined;
+  return (mode) => {
     const { session, locks } = core.txn();
     return {
       session: mode === "raw" ? { ...session, onUse: () => guard.use("raw") } : session,
       locks,
       regions: core.layersFor(mode).routing.regions,
       stores,
-      streams: await (streams ??= openStreams()),
+      streams: streams ??= new FeedStreams({
+        transport,
+        clock,
+        clusterId,
+        connectionIndex,
+        closeSignal: closing,
+      }),
       keys: createKeyCodec(settings, keyspace, mode),
       createOperation: (signal) => feedOperation(session, signal),
       probeKey,

@@ -127,8 +127,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "pingcap/tidb#17568, pingcap/tidb#25778",
     patches: [{
       file: "src/async/operation/backoff.ts",
-      text:
-        "return new Backoffer({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);",
+      text: "return new Backoffer({ ...this.#options, deadline, budgetMs, assertMayWait }, this);",
       replacement: "return deadline === undefined ? this : this;",
     }],
     caughtBy: {

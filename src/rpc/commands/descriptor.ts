@@ -83,7 +83,7 @@ export interface CommandDefinition<I, O> extends CommandPolicies<I> {
     readonly batchTag: number | undefined;
     /** The kind of operation. Any replica may serve a `replica-read`; a `write-once` is not idempotent. */
     readonly effect: "read" | "replica-read" | "write" | "write-once";
-    readonly isLong?: boolean;
+    readonly isLong: boolean;
     /** The capability that the RPC requires. For individual fields, see {@linkcode CommandTraits.fieldNeeds}. */
     readonly needs: Capability;
   };
@@ -173,7 +173,7 @@ type Callback<A extends unknown[], R> = { call(...parameters: A): R }["call"];
 
 /** Creates a descriptor. All have the same shape, which keeps the request path monomorphic. */
 export function define<I, O>(name: string, definition: NoInfer<CommandDefinition<I, O>>): Descriptor<I, O> {
-  const { codec, call: { batchTag, effect, isLong = false, needs }, keys, timestamp, guard, cost, origin } =
+  const { codec, call: { batchTag, effect, isLong, needs }, keys, timestamp, guard, cost, origin } =
     definition;
   const { path = `/tikvpb.Tikv/${name}`, hasContext = true, unsupportedReason, maySeeOwnWrite, ...quirks } =
     definition.quirks ?? {};

@@ -31,7 +31,7 @@ const OBSOLETE_REASON = "only old TiKV versions support this request; GC no long
 
 export const KvGet: Descriptor<bodies.GetBody, bodies.GetResponse> = define("KvGet", {
   codec: txn.get,
-  call: { batchTag: 1, effect: "replica-read", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 1, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeError },
   timestamp: check.readTs,
   guard: undefined,
@@ -45,7 +45,7 @@ export const KvGet: Descriptor<bodies.GetBody, bodies.GetResponse> = define("KvG
 
 export const KvBatchGet: Descriptor<bodies.BatchGetBody, bodies.BatchGetResponse> = define("KvBatchGet", {
   codec: txn.batchGet,
-  call: { batchTag: 7, effect: "replica-read", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 7, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodePairsAndError },
   timestamp: check.readTs,
   guard: undefined,
@@ -56,7 +56,7 @@ export const KvBatchGet: Descriptor<bodies.BatchGetBody, bodies.BatchGetResponse
 
 export const KvScan: Descriptor<bodies.ScanBody, bodies.ScanResponse> = define("KvScan", {
   codec: txn.scan,
-  call: { batchTag: 2, effect: "replica-read", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 2, effect: "replica-read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: keyFields.encodeScanBounds, decode: keyFields.decodePairsAndError },
   timestamp: check.readTs,
   guard: ({ limit }) => check.boundedLimit(limit),
@@ -69,7 +69,7 @@ export const KvBufferBatchGet: GeneratedDescriptor<pb.BufferBatchGetRequest, pb.
     "KvBufferBatchGet",
     {
       codec: schemas(compact.kvrpcpb_BufferBatchGetRequest, compact.kvrpcpb_BufferBatchGetResponse),
-      call: { batchTag: 38, effect: "read", needs: capability.PIPELINED_TRANSACTIONS },
+      call: { batchTag: 38, effect: "read", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
       keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodePairsAndError },
       timestamp: check.readTs,
       guard: undefined,
@@ -80,7 +80,7 @@ export const KvBufferBatchGet: GeneratedDescriptor<pb.BufferBatchGetRequest, pb.
 
 export const KvPrewrite: Descriptor<bodies.PrewriteBody, bodies.PrewriteResponse> = define("KvPrewrite", {
   codec: txn.prewrite,
-  call: { batchTag: 3, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 3, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: keyFields.encodeLockKeys, decode: keyFields.decodeErrors },
   timestamp: (body) => check.maxTsToValidate([body.startVersion], [body.forUpdateTs, body.minCommitTs]),
   guard: check.validPrewrite,
@@ -91,7 +91,7 @@ export const KvPrewrite: Descriptor<bodies.PrewriteBody, bodies.PrewriteResponse
 
 export const KvCommit: Descriptor<bodies.CommitBody, bodies.CommitResponse> = define("KvCommit", {
   codec: txn.commit,
-  call: { batchTag: 4, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 4, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
     mode: "txn",
     encode: (body, keys) => keyFields.encodePrimaryKey(keyFields.encodeKeyList(body, keys), keys),
@@ -105,7 +105,7 @@ export const KvCommit: Descriptor<bodies.CommitBody, bodies.CommitResponse> = de
 
 export const KvFlush: GeneratedDescriptor<pb.FlushRequest, pb.FlushResponse> = define("KvFlush", {
   codec: schemas(compact.kvrpcpb_FlushRequest, compact.kvrpcpb_FlushResponse),
-  call: { batchTag: 37, effect: "write", needs: capability.PIPELINED_TRANSACTIONS },
+  call: { batchTag: 37, effect: "write", isLong: false, needs: capability.PIPELINED_TRANSACTIONS },
   keys: {
     mode: "txn",
     encode: (body, keys) =>
@@ -124,7 +124,7 @@ export const KvFlush: GeneratedDescriptor<pb.FlushRequest, pb.FlushResponse> = d
 
 export const KvCleanup: GeneratedDescriptor<pb.CleanupRequest, pb.CleanupResponse> = define("KvCleanup", {
   codec: schemas(compact.kvrpcpb_CleanupRequest, compact.kvrpcpb_CleanupResponse),
-  call: { batchTag: 6, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 6, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeError },
   timestamp: ({ startVersion, currentTs }) => check.maxTsToValidate([startVersion, currentTs]),
   guard: ({ startVersion }) => check.validStartTs(startVersion),
@@ -136,7 +136,7 @@ export const KvBatchRollback: GeneratedDescriptor<pb.BatchRollbackRequest, pb.Ba
   "KvBatchRollback",
   {
     codec: schemas(compact.kvrpcpb_BatchRollbackRequest, compact.kvrpcpb_BatchRollbackResponse),
-    call: { batchTag: 8, effect: "write", needs: capability.TIKV_BASELINE },
+    call: { batchTag: 8, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeError },
     timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
     guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
@@ -150,7 +150,7 @@ export const KvPessimisticLock: Descriptor<bodies.PessimisticLockBody, bodies.Pe
     "KvPessimisticLock",
     {
       codec: txn.pessimisticLock,
-      call: { batchTag: 23, effect: "write", needs: capability.TIKV_BASELINE },
+      call: { batchTag: 23, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
       keys: { mode: "txn", encode: keyFields.encodeLockKeys, decode: keyFields.decodeErrors },
       timestamp: ({ startVersion, forUpdateTs }) => check.maxTsToValidate([startVersion, forUpdateTs]),
       guard: check.validPessimisticLock,
@@ -169,7 +169,7 @@ export const KVPessimisticRollback: GeneratedDescriptor<
   pb.PessimisticRollbackResponse
 > = define("KVPessimisticRollback", {
   codec: schemas(compact.kvrpcpb_PessimisticRollbackRequest, compact.kvrpcpb_PessimisticRollbackResponse),
-  call: { batchTag: 24, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 24, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeErrors },
   timestamp: undefined,
   guard: undefined,
@@ -182,7 +182,7 @@ export const KvTxnHeartBeat: GeneratedDescriptor<pb.TxnHeartBeatRequest, pb.TxnH
   "KvTxnHeartBeat",
   {
     codec: schemas(compact.kvrpcpb_TxnHeartBeatRequest, compact.kvrpcpb_TxnHeartBeatResponse),
-    call: { batchTag: 26, effect: "write", needs: capability.TIKV_BASELINE },
+    call: { batchTag: 26, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "txn",
       encode: (body, keys) => ({ ...body, primaryLock: keys.encodeKey(body.primaryLock ?? EMPTY) }),
@@ -201,7 +201,7 @@ export const KvCheckTxnStatus: GeneratedDescriptor<pb.CheckTxnStatusRequest, pb.
     {
       codec: schemas(compact.kvrpcpb_CheckTxnStatusRequest, compact.kvrpcpb_CheckTxnStatusResponse),
       // A write, because it can roll back the transaction that it checks.
-      call: { batchTag: 25, effect: "write", needs: capability.TIKV_BASELINE },
+      call: { batchTag: 25, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
       keys: {
         mode: "txn",
         encode: (body, keys) => ({ ...body, primaryKey: keys.encodeKey(body.primaryKey ?? EMPTY) }),
@@ -226,7 +226,7 @@ export const KvCheckSecondaryLocks: GeneratedDescriptor<
 > = define("KvCheckSecondaryLocks", {
   codec: schemas(compact.kvrpcpb_CheckSecondaryLocksRequest, compact.kvrpcpb_CheckSecondaryLocksResponse),
   // A write, because it can roll back the transaction that it checks.
-  call: { batchTag: 33, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 33, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeLocksAndError },
   timestamp: ({ startVersion }) => check.maxTsToValidate([startVersion]),
   guard: ({ keys, startVersion }) => check.validStartTs(startVersion) ?? check.notEmpty(keys),
@@ -248,7 +248,7 @@ export const KvResolveLock: GeneratedDescriptor<pb.ResolveLockRequest, pb.Resolv
   "KvResolveLock",
   {
     codec: schemas(compact.kvrpcpb_ResolveLockRequest, compact.kvrpcpb_ResolveLockResponse),
-    call: { batchTag: 10, effect: "write", needs: capability.TIKV_BASELINE },
+    call: { batchTag: 10, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: keyFields.encodeKeyList, decode: keyFields.decodeError },
     timestamp: ({ commitVersion, txnInfos = [] }) =>
       check.maxTsToValidate([], [commitVersion, ...txnInfos.map(({ status }) => status)]),
@@ -326,7 +326,7 @@ export const KvFlashbackToVersion: GeneratedDescriptor<
 
 export const RawGet: Descriptor<bodies.RawGetBody, bodies.RawGetResponse> = define("RawGet", {
   codec: raw.rawGet,
-  call: { batchTag: 13, effect: "read", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 13, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
@@ -338,7 +338,7 @@ export const RawBatchGet: Descriptor<bodies.RawBatchGetBody, bodies.RawBatchGetR
   "RawBatchGet",
   {
     codec: raw.rawBatchGet,
-    call: { batchTag: 14, effect: "read", needs: capability.TIKV_BASELINE },
+    call: { batchTag: 14, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: keyFields.encodeKeyList, decode: keyFields.pairs },
     timestamp: undefined,
     guard: undefined,
@@ -349,7 +349,7 @@ export const RawBatchGet: Descriptor<bodies.RawBatchGetBody, bodies.RawBatchGetR
 
 export const RawPut: Descriptor<bodies.RawPutBody, bodies.RawResponse> = define("RawPut", {
   codec: raw.rawPut,
-  call: { batchTag: 15, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 15, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
@@ -363,7 +363,7 @@ export const RawPut: Descriptor<bodies.RawPutBody, bodies.RawResponse> = define(
 
 export const RawBatchPut: Descriptor<bodies.RawBatchPutBody, bodies.RawResponse> = define("RawBatchPut", {
   codec: raw.rawBatchPut,
-  call: { batchTag: 16, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 16, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: {
     mode: "raw",
     encode: (body, keys) => ({ ...body, pairs: keyFields.encodeEach(body.pairs, keys) }),
@@ -377,7 +377,7 @@ export const RawBatchPut: Descriptor<bodies.RawBatchPutBody, bodies.RawResponse>
 
 export const RawDelete: Descriptor<bodies.RawDeleteBody, bodies.RawResponse> = define("RawDelete", {
   codec: raw.rawDelete,
-  call: { batchTag: 17, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 17, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
@@ -389,7 +389,7 @@ export const RawBatchDelete: Descriptor<bodies.RawBatchDeleteBody, bodies.RawRes
   "RawBatchDelete",
   {
     codec: raw.rawBatchDelete,
-    call: { batchTag: 18, effect: "write", needs: capability.TIKV_BASELINE },
+    call: { batchTag: 18, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: keyFields.encodeKeyList, decode: keyFields.identity },
     timestamp: undefined,
     guard: ({ keys, forCas }) => forCas === true ? check.notEmpty(keys) : undefined,
@@ -400,7 +400,7 @@ export const RawBatchDelete: Descriptor<bodies.RawBatchDeleteBody, bodies.RawRes
 
 export const RawScan: Descriptor<bodies.RawScanBody, bodies.RawScanResponse> = define("RawScan", {
   codec: raw.rawScan,
-  call: { batchTag: 19, effect: "read", needs: capability.TIKV_BASELINE },
+  call: { batchTag: 19, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: keyFields.encodeScanBounds, decode: keyFields.kvs },
   timestamp: undefined,
   guard: undefined,
@@ -412,7 +412,7 @@ export const RawBatchScan: GeneratedDescriptor<pb.RawBatchScanRequest, pb.RawBat
   "RawBatchScan",
   {
     codec: schemas(compact.kvrpcpb_RawBatchScanRequest, compact.kvrpcpb_RawBatchScanResponse),
-    call: { batchTag: 21, effect: "read", needs: capability.TIKV_BASELINE },
+    call: { batchTag: 21, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: keyFields.encodeRanges, decode: keyFields.kvs },
     timestamp: undefined,
     guard: undefined,
@@ -439,7 +439,7 @@ export const RawGetKeyTTL: GeneratedDescriptor<pb.RawGetKeyTTLRequest, pb.RawGet
   "RawGetKeyTTL",
   {
     codec: schemas(compact.kvrpcpb_RawGetKeyTTLRequest, compact.kvrpcpb_RawGetKeyTTLResponse),
-    call: { batchTag: undefined, effect: "read", needs: capability.TIKV_BASELINE },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
     timestamp: undefined,
     guard: (_, apiVersion) => check.ttlSupported(apiVersion),
@@ -454,7 +454,7 @@ export const RawCompareAndSwap: GeneratedDescriptor<pb.RawCASRequest, pb.RawCASR
   {
     codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
     // Not idempotent: a retry would see the value that the first attempt wrote, and report a mismatch.
-    call: { batchTag: undefined, effect: "write-once", needs: capability.TIKV_BASELINE },
+    call: { batchTag: undefined, effect: "write-once", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: keyFields.encodeKey, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
@@ -533,7 +533,7 @@ export const MvccGetByKey: GeneratedDescriptor<pb.MvccGetByKeyRequest, pb.MvccGe
   "MvccGetByKey",
   {
     codec: schemas(compact.kvrpcpb_MvccGetByKeyRequest, compact.kvrpcpb_MvccGetByKeyResponse),
-    call: { batchTag: undefined, effect: "read", needs: capability.TIKV_BASELINE },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: keyFields.encodeKey, decode: keyFields.decodeMvccResponse },
     timestamp: undefined,
     guard: undefined,
@@ -547,7 +547,7 @@ export const MvccGetByStartTs: GeneratedDescriptor<pb.MvccGetByStartTsRequest, p
     "MvccGetByStartTs",
     {
       codec: schemas(compact.kvrpcpb_MvccGetByStartTsRequest, compact.kvrpcpb_MvccGetByStartTsResponse),
-      call: { batchTag: undefined, effect: "read", needs: capability.TIKV_BASELINE },
+      call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
       keys: {
         mode: "txn",
         encode: keyFields.identity,
@@ -581,7 +581,7 @@ export const GetStoreSafeTS: GeneratedDescriptor<pb.StoreSafeTSRequest, pb.Store
   "GetStoreSafeTS",
   {
     codec: schemas(compact.kvrpcpb_StoreSafeTSRequest, compact.kvrpcpb_StoreSafeTSResponse),
-    call: { batchTag: undefined, effect: "read", needs: capability.TIKV_BASELINE },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "any",
       encode: (body, keys) =>
@@ -601,7 +601,7 @@ export const GetLockWaitInfo: GeneratedDescriptor<pb.GetLockWaitInfoRequest, pb.
     "GetLockWaitInfo",
     {
       codec: schemas(compact.kvrpcpb_GetLockWaitInfoRequest, compact.kvrpcpb_GetLockWaitInfoResponse),
-      call: { batchTag: undefined, effect: "read", needs: capability.TIKV_BASELINE },
+      call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
       keys: { mode: "any", encode: keyFields.identity, decode: keyFields.decodeKeyspaceWaits },
       timestamp: undefined,
       guard: undefined,
@@ -617,7 +617,7 @@ export const GetHealthFeedback: GeneratedDescriptor<
   "GetHealthFeedback",
   {
     codec: schemas(compact.kvrpcpb_GetHealthFeedbackRequest, compact.kvrpcpb_GetHealthFeedbackResponse),
-    call: { batchTag: 39, effect: "read", needs: capability.HEALTH_FEEDBACK },
+    call: { batchTag: 39, effect: "read", isLong: false, needs: capability.HEALTH_FEEDBACK },
     keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
     timestamp: undefined,
     guard: undefined,
@@ -631,7 +631,7 @@ export const BroadcastTxnStatus: GeneratedDescriptor<
   pb.BroadcastTxnStatusResponse
 > = define("BroadcastTxnStatus", {
   codec: schemas(compact.kvrpcpb_BroadcastTxnStatusRequest, compact.kvrpcpb_BroadcastTxnStatusResponse),
-  call: { batchTag: 40, effect: "write", needs: capability.STATUS_BROADCAST },
+  call: { batchTag: 40, effect: "write", isLong: false, needs: capability.STATUS_BROADCAST },
   keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   // TiKV asserts this; see `update_txn_status_cache` in `src/storage/mod.rs`.
@@ -650,7 +650,7 @@ export const RegisterLockObserver: GeneratedDescriptor<
   pb.RegisterLockObserverResponse
 > = define("RegisterLockObserver", {
   codec: schemas(compact.kvrpcpb_RegisterLockObserverRequest, compact.kvrpcpb_RegisterLockObserverResponse),
-  call: { batchTag: undefined, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
@@ -666,7 +666,7 @@ export const CheckLockObserver: GeneratedDescriptor<
   "CheckLockObserver",
   {
     codec: schemas(compact.kvrpcpb_CheckLockObserverRequest, compact.kvrpcpb_CheckLockObserverResponse),
-    call: { batchTag: undefined, effect: "read", needs: capability.TIKV_BASELINE },
+    call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "any", encode: keyFields.identity, decode: keyFields.decodeKeyspaceLocks },
     timestamp: undefined,
     guard: undefined,
@@ -681,7 +681,7 @@ export const RemoveLockObserver: GeneratedDescriptor<
   pb.RemoveLockObserverResponse
 > = define("RemoveLockObserver", {
   codec: schemas(compact.kvrpcpb_RemoveLockObserverRequest, compact.kvrpcpb_RemoveLockObserverResponse),
-  call: { batchTag: undefined, effect: "write", needs: capability.TIKV_BASELINE },
+  call: { batchTag: undefined, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
   timestamp: undefined,
   guard: undefined,
@@ -695,7 +695,7 @@ export const PhysicalScanLock: GeneratedDescriptor<pb.PhysicalScanLockRequest, p
     "PhysicalScanLock",
     {
       codec: schemas(compact.kvrpcpb_PhysicalScanLockRequest, compact.kvrpcpb_PhysicalScanLockResponse),
-      call: { batchTag: undefined, effect: "read", needs: capability.TIKV_BASELINE },
+      call: { batchTag: undefined, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
       keys: {
         mode: "any",
         encode: (body, keys) => ({ ...body, startKey: keys.encodeKey(body.startKey ?? EMPTY) }),
@@ -726,7 +726,7 @@ export const Empty: GeneratedDescriptor<tikv.BatchCommandsEmptyRequest, tikv.Bat
     "Empty",
     {
       codec: schemas(compact.tikvpb_BatchCommandsEmptyRequest, compact.tikvpb_BatchCommandsEmptyResponse),
-      call: { batchTag: 255, effect: "read", needs: capability.TIKV_BASELINE },
+      call: { batchTag: 255, effect: "read", isLong: false, needs: capability.TIKV_BASELINE },
       keys: { mode: "any", encode: keyFields.identity, decode: keyFields.identity },
       timestamp: undefined,
       guard: undefined,
