@@ -162,9 +162,9 @@ export class WriteBuffer implements BufferView {
     this.#compact();
   }
 
-  /** Lifts the limits on the totals, for keys that the client adds on its own. */
+  /** Lifts the limits, for keys that the client adds on its own. */
   liftLimits(): void {
-    this.#limits = { ...this.#limits, maxKeys: Infinity, maxTotalBytes: Infinity };
+    this.#limits = toBufferLimits({});
   }
 
   /** Opens a stage, whose writes can be undone together, and returns its handle. */

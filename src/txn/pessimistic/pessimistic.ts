@@ -467,6 +467,10 @@ export class PessimisticLocks {
       for (const lock of acquired) (this.#preLocks ??= new KeyMap()).set(lock.target.key, lock);
       return;
     }
+    // With lock_only_if_exists, TiKV does not lock a missing key, but raises the for_update_ts of its pre-lock.
+    for (const lock of locked) {
+      if (this.#preLocks?.get(lock.target.key)?.exists === false) this.#preLocks.set(lock.target.key, lock);
+    }
     for (const { target } of acquired) this.#preLocks?.delete(target.key);
     if (this.#statementLocks === undefined) return this.#hold(acquired, options.isShared);
     for (const lock of acquired) {

@@ -77,6 +77,7 @@ export async function planCommit(
   }
   const excludedKeys = applyFilter(data);
   if (!isPessimistic && data.buffer.keyCount === 0) return undefined;
+  if (data.locks.hasPreLocks) dropUnusedAssertions(data, excludedKeys);
   // Wait for the other keys first, while the pre-locks can still be released.
   if (data.locks.hasPreLocks && isContended !== true) {
     await lockUnlockedKeys(data, { excludedKeys, operation });
@@ -141,6 +142,14 @@ export async function planCommit(
       ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
       : undefined,
   };
+}
+
+/** An assertion on a key without a mutation has no effect. A pre-lock, which adds one, must not change that. */
+function dropUnusedAssertions(data: TransactionData, excludedKeys: KeySet | undefined): void {
+  for (const entry of [...data.buffer.entries(ALL_KEYS, { lockOnly: true })]) {
+    if (mutationOpOf(toBufferedKey(data, entry, excludedKeys)) !== undefined) continue;
+    data.buffer.updateFlags(entry.key, ["assert-none"]);
+  }
 }
 
 function hasWrites({ buffer }: Pick<TransactionData, "buffer">): boolean {

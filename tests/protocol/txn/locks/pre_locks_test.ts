@@ -121,7 +121,7 @@ for (
 }
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
-  for (const limit of [{ maxKeys: 1 }, { maxTotalBytes: 15 }]) {
+  for (const limit of [{ maxKeys: 1 }, { maxTotalBytes: 15 }, { maxEntryBytes: 15 }]) {
     test(`pre-locks do not count toward ${Object.keys(limit)} (${mode})`, async () => {
       await using fixture = await start();
       const retry = async (txn: Counters): Promise<unknown> => {
@@ -159,5 +159,26 @@ for (
     assert.equal(await fixture.run(outcome.catch((error) => error.kind)), expected);
     await fixture.run(fixture.sleep(100));
     assert.deepEqual(await fixture.lockedKeys(), []);
+  });
+}
+
+for (const maxAttempts of [2, 5]) {
+  test(`a retry commits after onlyIfExists skips a pre-locked missing key (${maxAttempts} attempts)`, async () => {
+    await using fixture = await start();
+    const create = async (txn: Counters): Promise<void> => {
+      if (await txn.getForUpdate("item", { onlyIfExists: true }) === undefined) txn.put("item", 1n);
+    };
+    const first = (txn: Counters) => txn.get("item").then(() => create(txn));
+    await fixture.run(retried(fixture, { first, retry: create }, { ...PESSIMISTIC, maxAttempts }));
+    assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("item"))), 1n);
+  });
+}
+
+for (const mode of ["optimistic", "pessimistic"] as const) {
+  test(`a pre-lock does not enable the assertion of a key that is not written (${mode})`, async () => {
+    await using fixture = await start();
+    const retry = (txn: Counters): void => (txn.assertNotExists("count"), txn.put("item", 1n));
+    await fixture.run(retried(fixture, { retry }, { mode }));
+    assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("item"))), 1n);
   });
 }
