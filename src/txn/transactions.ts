@@ -123,7 +123,7 @@ export class Transactions {
           prediction,
           canRetry,
           canLock,
-          isPessimistic,
+          hasPrivatePrimary: isPessimistic || !canRetry,
         });
         if (prediction !== undefined) {
           const deadline = attemptOperation.deadline.withSignal(session.closing);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The decisions of contention handling, as pure functions. `reservation.ts` has the overview.
 
-import type { Access } from "./read_write_set.ts";
+import type { Access } from "./prediction.ts";
 
 export type ReservationState = "unreserved" | "permitted" | "locked" | "released" | "ended";
 
@@ -15,10 +15,7 @@ export interface KeyFacts {
 }
 
 /** Returns the groups of keys that a retry pre-locks. `isForced` needs no evidence of other clients. */
-export function chooseLocks<K extends KeyFacts>(
-  keys: readonly K[],
-  { isForced }: { isForced: boolean },
-): K[][] {
+export function chooseLocks<K extends KeyFacts>(keys: readonly K[], { isForced = false }): K[][] {
   const remoteKeys = keys.filter(({ isRemote }) => isRemote);
   // Locking a key serializes its readers, so do it only if validation would almost always fail.
   const locksReads = remoteKeys.filter(({ access }) => access === "read").length > MAX_UNLOCKED_READS;

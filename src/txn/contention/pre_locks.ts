@@ -15,66 +15,64 @@ import { KeySet } from "../../bytes/key_map.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { Timestamp } from "../../types.ts";
 import { MAX_ORDERED_KEYS } from "../pessimistic/ordered_locks.ts";
-import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
+import { type LockedKey, PLAIN_LOCK } from "../pessimistic/pessimistic_request.ts";
 import { readConflictError } from "../serializable/conflict.ts";
 import type { TransactionData } from "../transaction/data.ts";
-import type { ReadWriteSet } from "./read_write_set.ts";
+import type { ReadWriteSet } from "./prediction.ts";
 
 /** Equals the TTL of a small prewrite, so that a crash blocks the keys no longer than a prewrite would. */
 export const PRE_LOCK_TTL_MS = 3_000;
 /** The timeout for locking one batch, so that a silent store cannot block the keys of the others. */
 export const MAX_BATCH_MS = 5_000;
 
-/** Pre-locks keys in key order, waiting up to `waitMs` for each. Returns the locks that are new. */
+export interface PreLockOptions {
+  /** Locked one after the other, each in key order, waiting up to `waitMs` per key. */
+  readonly groups: readonly Uint8Array[][];
+  readonly waitMs: number;
+  readonly prediction: ReadWriteSet;
+  readonly hasPrivatePrimary: boolean;
+  /** A key that is locked before the groups, without a limit on the wait. */
+  readonly stall: { readonly key: Uint8Array; readonly onLocked: () => void } | undefined;
+}
+
+/** Acquires the pre-locks, and moves the read timestamp past them. */
 export async function preLock(
-  { settings, locks }: TransactionData,
-  { keys, waitMs, returnsValues }: { keys: readonly Uint8Array[]; waitMs: number; returnsValues: boolean },
-  operation: Operation,
-): Promise<LockedKey[]> {
-  const options = {
-    waitMs,
-    returnsValues,
-    checksExistence: !returnsValues,
-    locksOnlyIfExists: false,
-    isShared: false,
-    isFair: settings.fairLocking,
-    isPreLock: true,
-  };
-  const locked: LockedKey[] = [];
-  const targets = keys.toSorted(compareBytes).map((key) => ({ key, shouldNotExist: false }));
-  for (let from = 0; from < keys.length; from += MAX_ORDERED_KEYS) {
-    const batch = targets.slice(from, from + MAX_ORDERED_KEYS);
-    const deadline = waitMs === Infinity ? undefined : operation.deadline.within(MAX_BATCH_MS);
-    locked.push(...await locks.lock(batch, options, operation.fork({ deadline })));
-  }
-  return locked;
-}
-
-/** Returns a key next to `keys` that no other transaction needs. As the primary, it is never released early. */
-export function privateKeyOf({ txn }: TransactionData, [key]: readonly Uint8Array[]): Uint8Array {
-  return concatBytes((key as Uint8Array).subarray(0, 256), utf8Encode(`\0${txn.startTs}`));
-}
-
-/** Whether the values of the locks save the attempt's point reads. Otherwise one BatchGet reads them all. */
-export function canServeReads(keys: readonly Uint8Array[], { pointReads }: ReadWriteSet): boolean {
-  if (pointReads.length === 0 || keys.length > MAX_ORDERED_KEYS) return false;
-  const lockedKeys = new KeySet(keys);
-  return pointReads.every((key) => lockedKeys.has(key));
-}
-
-/** Moves the read timestamp past the pre-locks. */
-export async function advanceSnapshot(
   data: TransactionData,
-  { locked, prediction }: { readonly locked: readonly LockedKey[]; readonly prediction: ReadWriteSet },
+  options: PreLockOptions,
   operation: Operation,
 ): Promise<void> {
-  const hasValues = canServeReads(locked.map(({ target }) => target.key), prediction);
+  const { txn, settings, locks, reads } = data;
+  const { groups, waitMs, stall, prediction, prediction: { pointReads } } = options;
+  const keys = new KeySet(groups.flat());
+  // Request values only if they save all the point reads. Otherwise one BatchGet reads them.
+  const returnsValues = pointReads.length > 0 && keys.size <= MAX_ORDERED_KEYS &&
+    pointReads.every((key) => keys.has(key));
+  const base = {
+    ...PLAIN_LOCK,
+    returnsValues,
+    checksExistence: !returnsValues,
+    isFair: settings.fairLocking,
+  };
+  const lock = (batch: readonly Uint8Array[], waitMs: number): Promise<LockedKey[]> => {
+    const targets = batch.map((key) => ({ key, shouldNotExist: false }));
+    const deadline = waitMs === Infinity ? undefined : operation.deadline.within(MAX_BATCH_MS);
+    return locks.lock(targets, { ...base, waitMs, isPreLock: true }, operation.fork({ deadline }));
+  };
+  if (options.hasPrivatePrimary) {
+    // A key next to the others that no other transaction needs. As the primary, it is never released early.
+    const [first] = keys;
+    await lock([concatBytes((first as Uint8Array).subarray(0, 256), utf8Encode(`\0${txn.startTs}`))], waitMs);
+  }
+  const locked = stall === undefined ? [] : await lock([stall.key], Infinity);
+  stall?.onLocked();
+  for (const group of groups.map((group) => group.toSorted(compareBytes))) {
+    while (group.length > 0) locked.push(...await lock(group.splice(0, MAX_ORDERED_KEYS), waitMs));
+  }
   // A TSO request prolongs the hold on the keys, and is needed only to keep the snapshot of other keys recent.
-  const hasOtherKeys = prediction.hasScan || !hasValues || locked.length < prediction.keys.size;
-  const ts = hasOtherKeys ? await data.txn.session.oracle.timestamp(operation) : 0n;
+  const hasOtherKeys = prediction.hasScan || !returnsValues || keys.size < prediction.keys.size;
+  const ts = hasOtherKeys ? await txn.session.oracle.timestamp(operation) : 0n;
   data.assertActive("lock keys");
-  const readTs = ts > data.locks.forUpdateTs ? ts : data.locks.forUpdateTs;
-  data.reads.setTs(readTs as Timestamp, locked, new KeySet(prediction.pointReads));
+  reads.setTs((ts > locks.forUpdateTs ? ts : locks.forUpdateTs) as Timestamp, locked, new KeySet(pointReads));
 }
 
 /** Keeps the pre-locks for the commit, whose prewrite then confirms their values, unless one was replaced. */

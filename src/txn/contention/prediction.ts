@@ -1,15 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { KeySet } from "../../bytes/key_map.ts";
-import { redactKey } from "../../bytes/redact.ts";
-import { WriteConflictError } from "../../errors.ts";
-import type { Timestamp } from "../../types.ts";
-import type { TxnContext } from "../context.ts";
-import { conflictKeysOf, retryReasonOf } from "../retry.ts";
+import { copyBytes } from "../../bytes/concat.ts";
+import { KeyMap, KeySet } from "../../bytes/key_map.ts";
+import { ALL_KEYS, contains } from "../../bytes/key_range.ts";
+import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
+import { sentinelKeyOf } from "../serializable/range_queue.ts";
+import type { TransactionData } from "../transaction/data.ts";
 import type { ClientContention } from "./client_contention.ts";
-import { isMarked } from "./decisions.ts";
-import { LEASE_MS } from "./key_queue.ts";
-import type { ReadWriteSet } from "./read_write_set.ts";
+
+/**
+ * How an attempt accessed a key. A scanned range is represented by its sentinel key; see `range_queue.ts`.
+ * - `update`: read and written, or locked; a range that was scanned and written to.
+ * - `write`: written without a point read, or within such a range.
+ * - `read`: only read or scanned, by a serializable transaction.
+ */
+export type Access = "update" | "write" | "read";
+
+export interface ReadWriteSet {
+  readonly keys: KeyMap<Access>;
+  /** The keys read by `get` and `batchGet`, at any isolation level; empty if there are too many. */
+  readonly pointReads: readonly Uint8Array[];
+  /** Under snapshot isolation, the sentinel key of the range from which the callback chose its writes. */
+  readonly sentinelKey: Uint8Array | undefined;
+  readonly hasScan: boolean;
+}
 
 /** What a failed attempt passes to its retry. */
 export interface Prediction extends ReadWriteSet {
@@ -21,46 +35,54 @@ export interface Prediction extends ReadWriteSet {
   readonly queuedError: unknown;
 }
 
-export interface FailedAttempt {
-  readonly error: unknown;
-  readonly accessed: () => ReadWriteSet;
-  readonly hadPermit: boolean;
-  readonly durationMs: number;
+/**
+ * Returns the read/write set of an unfinished transaction. Snapshot isolation keeps no read set, so only the
+ * last scan is known. Its range counts if the transaction wrote as many keys in it as the scan's limit, as an
+ * append or pop does, or if it is contended or the written keys are new.
+ */
+export function readWriteSetOf(
+  { buffer, reads, hooks }: TransactionData,
+  { contention, prediction }: { contention: ClientContention; prediction: Prediction | undefined },
+): ReadWriteSet {
+  const pointReads = reads.snapshot.cachedKeys?.(MAX_READS) ?? [];
+  const keys = new KeyMap<Access>();
+  const result = { keys, pointReads, sentinelKey: undefined, hasScan: reads.lastScan !== undefined };
+  if (buffer.keyCount > MAX_KEYS) return result;
+  const readKeys = new KeySet(pointReads);
+  for (const { key, flags, write } of buffer.entries(ALL_KEYS, { lockOnly: true })) {
+    const isLocked = hasFlag(flags, KEY_FLAG.locked);
+    if ((write.kind === "lock-only" && !isLocked) || hooks?.timedKeys?.has(key)) continue;
+    keys.set(copyBytes(key), isLocked || readKeys.has(key) ? "update" : "write");
+  }
+  const writtenKeys = [...keys.keys()];
+  const readSet = reads.readSet?.readsUpTo(MAX_READS);
+  if (readSet === undefined) {
+    if (reads.lastScan === undefined) return result;
+    const { range, limit } = reads.lastScan;
+    const [sentinelKey, inRange] = [sentinelKeyOf(range), writtenKeys.filter((key) => contains(range, key))];
+    const isChoice = contention.isContended(sentinelKey) ||
+      inRange.some((key) => prediction?.keys.has(key) === false);
+    if (inRange.length === 0 || (inRange.length < limit && !isChoice)) return result;
+    for (const key of inRange) keys.set(key, "write");
+    keys.set(sentinelKey, "update");
+    return { ...result, sentinelKey };
+  }
+  const spans = [...readSet.ranges, ...readSet.counts.map(({ range }) => ({ range, scan: { range } }))];
+  for (const { range, scan } of spans) {
+    if (writtenKeys.some((key) => contains(range, key))) keys.set(sentinelKeyOf(scan.range), "update");
+    else keys.add(sentinelKeyOf(scan.range), "read");
+  }
+  for (const { key } of readSet.keys) {
+    if (!hooks?.timedKeys?.has(key)) keys.set(key, (keys.get(key) ?? "read") === "read" ? "read" : "update");
+  }
+  // Ranges with different start keys have different sentinel keys, but can share rows.
+  for (const { rows } of readSet.ranges) {
+    if (keys.size + rows.count > MAX_READS) continue;
+    for (const { key } of rows.unpack()) keys.add(copyBytes(key), "read");
+  }
+  return result;
 }
 
-/** Thrown instead of sending a commit. */
-export class QueuedConflictError extends WriteConflictError {
-  constructor({ startTs, session }: TxnContext, key: Uint8Array) {
-    const [text, none] = [redactKey(key, session.settings.revealKeys), 0n as Timestamp];
-    const fields = { key, startTs, conflictTs: none, conflictCommitTs: none, reason: "optimistic" } as const;
-    super(`Write conflict on key ${text}: other transactions are queued for it`, fields);
-  }
-}
-
-/** Returns the prediction for a retry, and marks the keys that other clients contend for. */
-export function predict(
-  { contention, prediction: previous }: { contention: ClientContention; prediction: Prediction | undefined },
-  { error, accessed, hadPermit, durationMs }: FailedAttempt,
-): Prediction | undefined {
-  const reason = retryReasonOf(error);
-  const conflictKeys = new KeySet(reason && conflictKeysOf(reason));
-  if (conflictKeys.size === 0) return previous;
-  const { keys, sentinelKey, ...rest } = accessed();
-  for (const key of conflictKeys) keys.add(key, "update");
-  const stableKeys = previous && new KeySet([...keys.keys()].filter((key) => previous.keys.has(key)));
-  if (sentinelKey !== undefined) stableKeys?.add(sentinelKey);
-  const isRequeued = error instanceof QueuedConflictError;
-  const isRemote = reason?.kind !== "write-conflict" ||
-    (reason.conflictTs === 0n ? hadPermit && !isRequeued : !contention.isLocalTxn(reason.conflictTs));
-  const marked = [...isRemote ? keys : []]
-    .filter(([key, access]) => isMarked({ access, isStable: stableKeys?.has(key) }, conflictKeys.has(key)));
-  for (const [key] of marked) contention.remoteKeys.add(key);
-  // Stable keys and those of later conflicts accumulate, so that a callback that picks new keys converges too.
-  for (const key of conflictKeys) stableKeys?.add(key);
-  for (const [key, access] of previous?.keys ?? []) {
-    if (previous?.stableKeys?.has(key) && stableKeys?.tryAdd(key)) keys.add(key, access);
-  }
-  const leaseMs = Math.max(previous?.leaseMs ?? 0, LEASE_MS + 2 * durationMs);
-  const willQueue = isRequeued || (marked.length > 0 && previous === undefined);
-  return { ...rest, keys, sentinelKey, stableKeys, conflictKeys, leaseMs, queuedError: willQueue && reason };
-}
+/** Larger read sets are left out: a retry that locked them would block every writer of a whole table. */
+const MAX_READS = 256;
+const MAX_KEYS = 100_000;

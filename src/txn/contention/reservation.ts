@@ -26,15 +26,14 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { DeadlockError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import type { BackgroundTask } from "../context.ts";
-import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
+import { lockConflictError } from "../locks/write_error.ts";
+import { conflictKeysOf, retryReasonOf } from "../retry.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
-import type { ClientContention } from "./client_contention.ts";
-import { chooseLocks, commitActionOf, type ReservationState } from "./decisions.ts";
-import { type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
-import { advanceSnapshot, canServeReads, MAX_BATCH_MS, preLock, privateKeyOf } from "./pre_locks.ts";
-import { predict, type Prediction, QueuedConflictError } from "./prediction.ts";
-import { type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
+import { type ClientContention, LEASE_MS, type Permit, QUEUE_WAIT_ACTION } from "./client_contention.ts";
+import { chooseLocks, commitActionOf, isMarked, type ReservationState } from "./decisions.ts";
+import { MAX_BATCH_MS, preLock } from "./pre_locks.ts";
+import { type Prediction, type ReadWriteSet, readWriteSetOf } from "./prediction.ts";
 
 export interface ReservationOptions {
   readonly contention: ClientContention;
@@ -42,7 +41,8 @@ export interface ReservationOptions {
   readonly canRetry: boolean;
   /** False for a pipelined transaction. */
   readonly canLock: boolean;
-  readonly isPessimistic: boolean;
+  /** Whether the attempt may wait for other locks, and must then be able to release all its pre-locks. */
+  readonly hasPrivatePrimary: boolean;
 }
 
 type State =
@@ -55,8 +55,6 @@ export class Reservation implements AttemptHooks {
   next: Prediction | undefined;
   timedKeys: KeySet | undefined;
   readonly #options: ReservationOptions;
-  /** Whether the attempt may wait for other locks, and must then be able to release all its pre-locks. */
-  readonly #hasPrivatePrimary: boolean;
   #enclosing = RUNNING?.getStore();
   /** Background commits and rollbacks that still hold locks on the keys. */
   readonly #tasks: Promise<void>[] = [];
@@ -67,6 +65,7 @@ export class Reservation implements AttemptHooks {
   #lockGroups: readonly Uint8Array[][] = [];
   /** Taken before the commit adds the pre-locks to the write buffer. */
   #accessed: ReadWriteSet | undefined;
+  #isRequeued = false;
   readonly #createdAt: number;
   /** When the callback was called, plus the time spent in the transactions that it started. */
   #calledAt = Infinity;
@@ -74,7 +73,6 @@ export class Reservation implements AttemptHooks {
   constructor(options: ReservationOptions) {
     this.#options = options;
     this.next = options.prediction;
-    this.#hasPrivatePrimary = options.isPessimistic || !options.canRetry;
     this.#createdAt = options.contention.clock.now();
   }
 
@@ -109,9 +107,8 @@ export class Reservation implements AttemptHooks {
     if (prediction === undefined) return;
     this.#core = core;
     if (this.hasPreLocks) await core.runLocking(operation, () => this.#lock(core, prediction, operation));
-    if (prediction.pointReads.length > 1) {
-      await core.reads.snapshot.batchGet(prediction.pointReads, operation);
-    }
+    const { pointReads } = prediction;
+    if (pointReads.length > 1) await core.reads.snapshot.batchGet(pointReads, operation);
   }
 
   /** Runs the callback, so that the transactions it starts can find this reservation. */
@@ -124,7 +121,7 @@ export class Reservation implements AttemptHooks {
   release({ isWaiting = false } = {}): void {
     const { permit } = this.#state;
     if (permit === undefined || (this.#core?.state.name !== "active" && !isWaiting)) return;
-    this.#core?.locks.releasePreLocks({ keepsPrimary: this.#hasPrivatePrimary });
+    this.#core?.locks.releasePreLocks({ keepsPrimary: this.#options.hasPrivatePrimary });
     permit.release();
     this.#state = { name: "released" };
   }
@@ -137,11 +134,9 @@ export class Reservation implements AttemptHooks {
     this.#core = this.#enclosing = undefined;
     this.#state = { name: "ended" };
     // Without pre-locks, the next waiter starts at the commit point. With them, it would block on the locks.
-    const handsOver = core?.state.name === "committed" && this.#tasks.length > 0 && !this.hasPreLocks;
-    const commit = handsOver && core.state.commitTs
-      ? { startTs: core.txn.startTs, commitTs: core.state.commitTs }
-      : undefined;
-    permit?.end(Promise.all(this.#tasks), commit);
+    const commitTs = core?.state.name === "committed" && core.state.commitTs;
+    const handsOver = commitTs && this.#tasks.length > 0 && !this.hasPreLocks;
+    permit?.end(Promise.all(this.#tasks), handsOver ? { startTs: core.txn.startTs, commitTs } : undefined);
   }
 
   onBackground({ done }: BackgroundTask): void {
@@ -164,26 +159,44 @@ export class Reservation implements AttemptHooks {
       if (writes.some(({ key }) => outer.#options.prediction?.keys.has(key))) outer.release();
     }
     if (this.#state.name === "locked") this.#prepareLockedCommit(data, keys);
-    const canYield = locks.size === 0 && settings.filter === undefined && !settings.noWait &&
-      writes.length > 0;
+    const canYield = locks.size === 0 && settings.filter === undefined && !settings.noWait;
     // Other clients cannot see a write in a range, so it would keep invalidating the sentinel's holder.
     const joinsRange = sentinelKey !== undefined && prediction?.keys.has(sentinelKey) !== true &&
       contention.isContended(sentinelKey);
     const key = joinsRange ? sentinelKey : claims.find((claim) => !prediction && queue.isQueued(claim))?.key;
     const isRemote = !data.locksWrites && claims.some(({ key }) => remoteKeys.has(key));
-    const mustQueue = canYield && key !== undefined;
+    const mustQueue = canYield && writes.length > 0 && key !== undefined;
     const action = commitActionOf({ state: this.#state.name, canRetry, canLock, mustQueue, isRemote });
-    if (action === "requeue" && key !== undefined) throw new QueuedConflictError(txn, key);
-    return action === "fail-on-lock";
+    if (action !== "requeue" || key === undefined) return action === "fail-on-lock";
+    this.#isRequeued = true;
+    throw lockConflictError(txn, { key, lockVersion: 0n }, "other transactions are queued for it");
   }
 
+  /** After a conflict, predicts the keys of the retry, and marks those that other clients contend for. */
   onRollback(data: TransactionData, error: unknown): void {
-    this.next = predict(this.#options, {
-      error,
-      accessed: () => this.#accessed ?? readWriteSetOf(data, this.#options),
-      hadPermit: this.#state.permit !== undefined,
-      durationMs: Math.max(0, this.#options.contention.clock.now() - this.#calledAt),
-    });
+    const { contention, prediction: previous } = this.#options;
+    const reason = retryReasonOf(error);
+    const conflictKeys = new KeySet(reason && conflictKeysOf(reason));
+    if (conflictKeys.size === 0) return;
+    const { keys, sentinelKey, ...rest } = this.#accessed ?? readWriteSetOf(data, this.#options);
+    for (const key of conflictKeys) keys.add(key, "update");
+    const stableKeys = previous && new KeySet([...keys.keys()].filter((key) => previous.keys.has(key)));
+    if (sentinelKey !== undefined) stableKeys?.add(sentinelKey);
+    const wasAdmitted = this.#state.permit !== undefined && !this.#isRequeued;
+    const isRemote = reason?.kind !== "write-conflict" ||
+      (reason.conflictTs === 0n ? wasAdmitted : !contention.localTxns.includes(reason.conflictTs));
+    const marked = [...isRemote ? keys : []]
+      .filter(([key, access]) => isMarked({ access, isStable: stableKeys?.has(key) }, conflictKeys.has(key)));
+    for (const [key] of marked) contention.remoteKeys.add(key);
+    // Stable keys and those of later conflicts accumulate, so that a callback that picks new keys converges too.
+    for (const key of conflictKeys) stableKeys?.add(key);
+    for (const [key, access] of previous?.keys ?? []) {
+      if (previous?.stableKeys?.has(key) && stableKeys?.tryAdd(key)) keys.add(key, access);
+    }
+    const durationMs = contention.clock.now() - this.#calledAt;
+    const leaseMs = Math.max(previous?.leaseMs ?? LEASE_MS, LEASE_MS + 2 * durationMs);
+    const queuedError = (this.#isRequeued || (marked.length > 0 && previous === undefined)) && reason;
+    this.next = { ...rest, keys, sentinelKey, stableKeys, conflictKeys, leaseMs, queuedError };
   }
 
   /** Waits for a permit on the predicted keys or, if one is stalled, for the turn to lock it, and returns it. */
@@ -194,12 +207,8 @@ export class Reservation implements AttemptHooks {
     const claims = Array.from(prediction.keys, ([key, access]) => (
       { key, isWrite: access !== "read" || (prediction.hasScan && remoteKeys.has(key)) }
     ));
-    const neededKeys = [
-      ...claims.flatMap(({ key, isWrite }) => isWrite ? key : []),
-      ...this.#lockGroups.flat(),
-    ];
-    const findStalled = (): Uint8Array | undefined =>
-      neededKeys.find((key) => canLock && stalledKeys.has(key));
+    const neededKeys = claims.flatMap(({ key, isWrite }) => isWrite ? key : []).concat(...this.#lockGroups);
+    const findStalled = () => neededKeys.find((key) => canLock && stalledKeys.has(key));
     // A call waits for the whole queue only once.
     const isInner = this.#enclosing !== undefined && this.#enclosing.#state.permit !== undefined;
     for (;;) {
@@ -218,56 +227,45 @@ export class Reservation implements AttemptHooks {
 
   /** Moves to `locked`, or to `released` if a store is too slow to grant the locks. */
   async #lock(core: TransactionCore, prediction: Prediction, operation: Operation): Promise<void> {
-    const { stalledKeys } = this.#options.contention;
-    const returnsValues = canServeReads(this.#lockGroups.flat(), prediction);
-    const lock = (keys: readonly Uint8Array[], waitMs: number): Promise<LockedKey[]> =>
-      preLock(core, { keys, waitMs, returnsValues }, operation);
-    for (
-      let waitMs = LOCK_WAIT_MS;
-      this.#state.name === "permitted";
-      waitMs = Math.min(2 * waitMs, MAX_WAIT_MS)
-    ) {
-      const { permit, stalledKey } = this.#state;
+    const [{ txn, locks }, { contention: { stalledKeys }, hasPrivatePrimary }] = [core, this.#options];
+    for (let stalls = 0; this.#state.name === "permitted"; stalls++) {
+      const { permit, stalledKey: key } = this.#state;
+      const waitMs = Math.min(LOCK_WAIT_MS * 2 ** stalls, MAX_WAIT_MS);
+      const stall = key && { key, onLocked: () => (stalledKeys.delete(key), permit.release()) };
       await this.#awaitPredecessors(operation);
       permit.renew(MAX_BATCH_MS);
-      let locked: LockedKey[] = [];
       try {
-        if (this.#hasPrivatePrimary) await lock([privateKeyOf(core, this.#lockGroups.flat())], waitMs);
-        if (stalledKey !== undefined) {
-          locked = await lock([stalledKey], Infinity);
-          stalledKeys.delete(stalledKey);
-          permit.release();
-        }
-        for (const keys of this.#lockGroups) locked = locked.concat(await lock(keys, waitMs));
-        await advanceSnapshot(core, { locked, prediction }, operation);
+        await preLock(
+          core,
+          { groups: this.#lockGroups, prediction, hasPrivatePrimary, waitMs, stall },
+          operation,
+        );
         this.#state = { name: "locked", permit };
         permit.renew(prediction.leaseMs, () => this.release());
       } catch (error) {
         // Renew the mark, so that the next waiter takes over without reserving its other keys.
-        if (stalledKey !== undefined && locked.length === 0) stalledKeys.add(stalledKey);
+        if (stall !== undefined && !locks.isPreLocked(stall.key)) stalledKeys.add(stall.key);
         const isStalled = error instanceof LockWaitTimeoutError || error instanceof DeadlockError;
         // The batch's timeout has the kind of its longest backoff, such as `region-unavailable` in a failover.
         const isSlow = TikvError.is(error) && error.retry === "call" && !operation.deadline.isExpired();
         if (!isStalled && !isSlow) throw error;
         if (isStalled) stalledKeys.add(error.key);
-        core.locks.releasePreLocks({ keepsPrimary: false });
+        locks.releasePreLocks({ keepsPrimary: false });
         permit.release();
         this.#state = { name: isStalled ? "unreserved" : "released" };
-        if (isStalled) {
-          await this.#acquire(prediction, operation.deadline.withSignal(core.txn.session.closing));
-        }
+        if (isStalled) await this.#acquire(prediction, operation.deadline.withSignal(txn.session.closing));
       }
     }
   }
 
   /** Records whether the pre-locks were needed, and chooses how the commit checks the other keys. */
   #prepareLockedCommit({ locks, buffer }: TransactionData, keys: ReadWriteSet["keys"]): void {
-    const { contention: { remoteKeys }, prediction } = this.#options;
+    const { contention: { remoteKeys }, prediction, hasPrivatePrimary } = this.#options;
     for (const key of this.#lockGroups.flat()) {
       if (locks.isContended && keys.has(key)) remoteKeys.add(key);
       else remoteKeys.recordUncontendedLock(key);
     }
-    if (this.#hasPrivatePrimary || prediction?.stableKeys !== undefined) return;
+    if (hasPrivatePrimary || prediction?.stableKeys !== undefined) return;
     // A blind put rarely conflicts. Prewrite it with DO_CONSTRAINT_CHECK instead of locking it, which saves
     // an RPC while the hot keys are locked. This check is stricter than a lock; see `replaceConstraintCheck()`.
     for (const [key, access] of keys) {
@@ -278,9 +276,8 @@ export class Reservation implements AttemptHooks {
 
   /** Waits until the previous permit holders have no locks, which would be mistaken for another client's. */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
-    for (const { done } of this.#state.permit?.predecessors ?? []) {
-      await deadline.race(done, QUEUE_WAIT_ACTION);
-    }
+    const predecessors = this.#state.permit?.predecessors ?? [];
+    for (const { done } of predecessors) await deadline.race(done, QUEUE_WAIT_ACTION);
   }
 }
 

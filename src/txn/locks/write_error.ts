@@ -20,11 +20,12 @@ export function toWriteError(error: KeyError, { txn, method }: {
 export function lockConflictError(
   { session, startTs }: TxnContext,
   lock: Pick<LockInfo, "lockVersion" | "key">,
+  cause: string = `locked by ${formatOwner(lock.lockVersion)}`,
 ): WriteConflictError {
   const { lockVersion, key } = lock;
   const redactedKey = redactKey(key, session.settings.revealKeys);
   return new WriteConflictError(
-    `Write conflict on key ${redactedKey}: locked by ${formatOwner(lockVersion)}`,
+    `Write conflict on key ${redactedKey}: ${cause}`,
     {
       key,
       startTs,

@@ -54,6 +54,16 @@ export interface LockCallOptions {
   readonly owners?: LockOwners | undefined;
 }
 
+/** An exclusive lock that reports whether the key exists. It is not fair, so a newer write is a conflict. */
+export const PLAIN_LOCK: LockCallOptions = {
+  waitMs: Infinity,
+  returnsValues: false,
+  checksExistence: true,
+  locksOnlyIfExists: false,
+  isShared: false,
+  isFair: false,
+};
+
 /** The transactions whose locks a call has encountered. */
 export interface LockOwners {
   readonly startTs: Set<bigint>;

@@ -27,7 +27,7 @@ import {
   sizeOfMutation,
 } from "../commit/commit_state.ts";
 import { adoptPreLocks } from "../contention/pre_locks.ts";
-import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_request.ts";
+import { type LockTarget, PLAIN_LOCK } from "../pessimistic/pessimistic_request.ts";
 import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";
 import type { TransactionData } from "./data.ts";
 import { VERSIONSTAMP_BYTES } from "../buffer/undo_log.ts";
@@ -188,7 +188,7 @@ async function lockLazyInserts(
   try {
     await locks.lock(
       targets,
-      { ...COMMIT_LOCK_OPTIONS, forUpdateTs: reads.ts, isInCommit: true, waitMs },
+      { ...PLAIN_LOCK, forUpdateTs: reads.ts, isInCommit: true, waitMs },
       operation,
     );
   } catch (error) {
@@ -234,7 +234,7 @@ async function lockUnlockedKeys(
     }
   }
   const noWait = isContended === true || (!settings.isPessimistic && settings.noWait);
-  const options = { ...COMMIT_LOCK_OPTIONS, forUpdateTs: data.reads.ts, waitMs: noWait ? 0 : Infinity };
+  const options = { ...PLAIN_LOCK, forUpdateTs: data.reads.ts, waitMs: noWait ? 0 : Infinity };
   try {
     let from = 0;
     do {
@@ -257,16 +257,6 @@ const LOCK_BATCH_KEYS = 16_384;
 function isInsert(flags: number): boolean {
   return hasFlag(flags, KEY_FLAG.presumeNotExists);
 }
-
-const COMMIT_LOCK_OPTIONS = {
-  waitMs: Infinity,
-  returnsValues: false,
-  checksExistence: true,
-  locksOnlyIfExists: false,
-  isShared: false,
-  // Fair locking would lock despite a newer write, which must be a conflict here.
-  isFair: false,
-} as const satisfies LockCallOptions;
 
 function toBufferedKey(
   data: TransactionData,
