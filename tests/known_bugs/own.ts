@@ -304,7 +304,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/simulation/everything_test.ts",
-      seed: 2,
+      seed: 1,
       failure: "was reported as committed at",
     },
   },
