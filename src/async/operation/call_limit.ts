@@ -39,6 +39,7 @@ export class CallLimit {
   #finished = 0;
   #expired = 0;
   #throttled = 0;
+  #saturatedError: TikvError | undefined;
 
   constructor(options: CallLimitOptions) {
     this.#options = options;
@@ -59,7 +60,9 @@ export class CallLimit {
   /** The retry budget: throws if a failed call would be pending this long while others need its place. */
   assertMayWait(pendingMs: number, cause: unknown): void {
     if (!this.isCrowded || pendingMs < FREE_RETRY_MS) return;
-    this.#reject('Cannot retry: the client is near "maxPendingCalls"', cause);
+    this.#reject(
+      new TikvError("overloaded", 'Cannot retry: the client is near "maxPendingCalls"', { cause }),
+    );
   }
 
   /** Counts a call until `leave()`, or throws `overloaded`. */
@@ -73,7 +76,9 @@ export class CallLimit {
     if (isCounted) this.burstSize = Math.max(this.burstSize, this.#turnCalls + 1);
     if (this.#charged >= max) {
       this.#expired++;
-      this.#reject(`Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`);
+      this.#reject(
+        new TikvError("overloaded", `Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`),
+      );
     }
     if (isCounted && this.#turnCalls++ === 0) inNextTurn(this.#options.clock, () => this.#turnCalls = 0);
     this.#pending += weight;
@@ -110,27 +115,19 @@ export class CallLimit {
     if (this.#tokens >= 1) this.#tokens--;
     else if (this.#pending >= MIN_WATCHED_CALLS) {
       this.#throttled++;
-      this.#reject(
+      // Constructing an error walks the stack, which would take most of the CPU time of a rejection.
+      const template = this.#saturatedError ??= new TikvError(
+        "overloaded",
         "Cannot start the call: the event loop is saturated, and calls arrive faster than they finish",
       );
+      this.#reject(Object.assign(Object.create(template), template));
     }
   }
 
-  #reject(message: string, cause?: unknown): never {
-    const error = overloadedError(message, cause);
+  #reject(error: TikvError): never {
     this.#options.onRejected(error);
     throw error;
   }
-}
-
-/** Has no stack trace, which would take a third of the CPU time of a rejection. */
-function overloadedError(message: string, cause: unknown): TikvError {
-  const name = "stackTraceLimit";
-  const limit: unknown = Reflect.get(Error, name);
-  Reflect.set(Error, name, 0);
-  const error = new TikvError("overloaded", message, { cause });
-  Reflect.set(Error, name, limit);
-  return error;
 }
 
 function weightOf(name: string): number {

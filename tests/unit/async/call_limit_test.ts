@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { CallLimit } from "../../../src/async/operation/call_limit.ts";
 import type { Clock } from "../../../src/async/time/clock.ts";
 import { LagMeter } from "../../../src/async/time/lag_meter.ts";
+import { TikvError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
 /** Each round takes 100 ms. Returns how many of the last round's arrivals were admitted. */
@@ -38,7 +39,12 @@ async function admittedPerRound(
         limit.enter("raw.get");
         admitted++;
       } catch (error) {
-        assert.equal((error as { kind?: string }).kind, "overloaded");
+        assert.ok(error instanceof TikvError && TikvError.is(error));
+        const { kind, retry, message } = JSON.parse(JSON.stringify(error));
+        assert.deepEqual([kind, retry], ["overloaded", "call"]);
+        assert.match(message, /^Cannot start the call/);
+        // A caller's change must not reach the errors of other calls.
+        error.message = "changed";
       }
     }
   }
