@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Delays the start of `client.transaction()` while it could only wait: for PD, for the event loop, or because
-// every store has a queue. A transaction that waits here holds about 3 kB instead of 25,
-// and rejecting it takes little CPU time. Its store is not known yet, so a single store with room opens the gate.
+// every store has a queue. A transaction that waits here holds about 3 kB instead of 25, and rejecting it takes
+// little CPU time. Its store is not known yet, so a single store with room opens the gate.
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { Work } from "../../async/operation/work.ts";
