@@ -101,7 +101,8 @@ const MAX_STARTING = 4_096;
 /** While the event loop lags, the round trip to PD is not what limits the rate. */
 const MAX_STARTING_WITH_LAG = 256;
 const MAX_PER_TURN = 128;
-const MAX_BACKLOG = 4_096;
+/** About 25 MB. With fewer, a pause of a few seconds would reject transactions that have time to wait. */
+const MAX_BACKLOG = 10_240;
 /** A transaction does not start with less than this part of its timeout. */
 const MARGIN_RATIO = 1 / 4;
 const MAX_MARGIN_MS = 1_000;

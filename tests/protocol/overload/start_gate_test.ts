@@ -32,13 +32,33 @@ test("a stream of transactions that the store can finish in time is not rejected
   }, { stores: 1, storeCapacity });
 });
 
+test("a long stream above the store's capacity is not rejected if it can finish in time", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    await read("first");
+    assert.deepEqual(countOutcomes(await offerLoad(fixture, [[2_500, 6]], read)), { ok: 15_000 });
+  }, { stores: 1, storeCapacity });
+});
+
+test("transactions outlast a pause of PD that is well within their timeout", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    await read("first");
+    fixture.cluster.stallTso(8_000);
+    assert.deepEqual(countOutcomes(await offerLoad(fixture, [[1_200, 8]], read)), { ok: 9_600 });
+  }, { stores: 1 });
+});
+
 test("during a sustained overload, the excess is rejected without running its callback", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    let rejected = 0;
+    let [rejected, unstarted] = [0, 0];
     const client = await fixture.open({
       timeoutMs: 20_000,
-      observe: (event) =>
-        void (event.type === "admission" && event.address === "" && (rejected += event.rejected)),
+      observe: (event) => {
+        if (event.type !== "admission") return;
+        rejected += event.rejected;
+        if (event.address === "") unstarted += event.rejected;
+      },
     });
     const { read, peak } = readers(client);
     await read("first");
@@ -48,10 +68,12 @@ test("during a sustained overload, the excess is rejected without running its ca
       return read(index).finally(() => pending--);
     });
     assert.ok(peak() < 1_500, `${peak()} callbacks`);
-    assert.ok(latePeak < 6_000, `${latePeak} pending`);
+    assert.ok(latePeak < 12_000, `${latePeak} pending`);
     assert.ok(goodput(records, 5, 10) >= 950, `${goodput(records, 5, 10)}`);
     assert.ok(recoverySeconds(records, 10) <= 1, `${recoverySeconds(records, 10)}`);
     assert.equal(rejected, countOutcomes(records)["overloaded"]);
+    // A few start near their deadline, and expire in the store's queue.
+    assert.ok(unstarted > 0.95 * rejected, `${unstarted} of ${rejected}`);
   }, { stores: 1, storeCapacity });
 });
 
