@@ -25,6 +25,7 @@ import { BackupDirectory, prepareDirectory } from "./directory.ts";
 import { formatEntryCounts, warnIfEmpty } from "./inspect.ts";
 import { DirectoryLock } from "./lock.ts";
 import { type Backup, countEntries, filesOf, type Manifest, totalBytesOf } from "./manifest.ts";
+import { finalFormat1Name } from "./names.ts";
 import { Retention } from "./retention.ts";
 import { formatWindows, restorableWindows } from "./windows.ts";
 
@@ -74,8 +75,8 @@ export async function pruneBackup(args: CommandLine, print: Print): Promise<numb
   const catalog = await readBackup(getDirectoryOperand(args));
   const isDryRun = args.values["dry-run"] === true;
   const report = async (before: Manifest, after: Manifest): Promise<void> => {
-    const keptNames = new Set(filesOf(after).map(({ name }) => name));
-    const files = filesOf(before).filter(({ name }) => !keptNames.has(name));
+    const keptNames = new Set(filesOf(after).map(finalFormat1Name));
+    const files = filesOf(before).filter((file) => !keptNames.has(finalFormat1Name(file)));
     const deleted = files.map(({ name }) => name);
     const summary = `${plural(files.length, "file")}, ${formatMegabytes(totalBytesOf(files))}, with ${
       plural(before.snapshots.length - after.snapshots.length, "snapshot")

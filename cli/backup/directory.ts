@@ -26,7 +26,10 @@ import {
   parseFileName,
   savedManifestName,
   SET_ASIDE_DIRECTORY,
+  VERSION_FILE,
 } from "./names.ts";
+import { encodeJson, FORMAT_VERSION } from "./payloads.ts";
+import { SegmentWriter } from "./segment.ts";
 
 /** Creates the directory if needed. Throws if it is neither empty nor a backup. */
 export async function prepareDirectory(directory: string): Promise<void> {
@@ -41,6 +44,13 @@ export async function prepareDirectory(directory: string): Promise<void> {
   );
 }
 
+/** Puts snapshots first: after a crash, one without its parts or logs would look damaged. */
+export function inDeletionOrder(names: readonly string[]): string[] {
+  const isSnapshot = (name: string): boolean =>
+    name.startsWith("snapshot") && parseFileName(name)?.type !== "part";
+  return names.toSorted((a, b) => Number(isSnapshot(b)) - Number(isSnapshot(a)));
+}
+
 /** Holds the manifest of a backup and serializes its writes. */
 export class BackupDirectory implements Backup {
   readonly directory: string;
@@ -50,6 +60,8 @@ export class BackupDirectory implements Backup {
   /** The manifest on disk is in format 1. */
   #hasFormat1: boolean;
   #hasSaved = false;
+  /** The directory has files, but no manifest in the current format. */
+  readonly #isUpgrade: boolean;
   readonly #foreignNames: readonly string[];
   #pendingSave: Promise<unknown> = Promise.resolve();
 
@@ -61,6 +73,7 @@ export class BackupDirectory implements Backup {
     this.manifest = manifest;
     this.lock = lock;
     this.#hasFormat1 = version === 1;
+    this.#isUpgrade = version !== FORMAT_VERSION && filesOf(manifest).length > 0;
     this.#foreignNames = foreignNames;
   }
 
@@ -74,8 +87,10 @@ export class BackupDirectory implements Backup {
     this.set(change);
     const savePromise = this.#pendingSave.then(async () => {
       await this.lock.assertHeld();
+      if (!this.#hasSaved && this.#isUpgrade) await this.#writeVersionFile();
       if (!this.#hasSaved) await this.#finalizeFormat1();
       await writeManifestFile(this);
+      if (this.#hasFormat1) await this.remove(({ type }) => type === "format 1");
       this.#hasFormat1 = false;
       if (!this.#hasSaved) await this.#retireLegacyManifest();
       this.#hasSaved = true;
@@ -91,7 +106,7 @@ export class BackupDirectory implements Backup {
   async remove(shouldDelete: (file: ParsedFileName) => boolean): Promise<void> {
     await this.lock.assertHeld();
     const names = await listFiles(this.directory);
-    for (const name of this.#unreferenced(names, shouldDelete)) await this.#remove(name);
+    for (const name of inDeletionOrder(this.#unreferenced(names, shouldDelete))) await this.#remove(name);
     if (!this.#hasFormat1 && !names.some((name) => parseFileName(name) && isFormat1(name))) {
       for (const name of names.filter(isSavedManifest)) await this.#remove(name);
     }
@@ -154,9 +169,14 @@ export class BackupDirectory implements Backup {
     });
   }
 
+  async #writeVersionFile(): Promise<void> {
+    const path = join(this.directory, VERSION_FILE);
+    const writer = await SegmentWriter.create(path, encodeJson({ tikvBackup: FORMAT_VERSION }));
+    await writer.publish(path).finally(() => writer.close());
+  }
+
   /** Names the files of format 1 after their content. A copy may have shorter files of the old names. */
   async #finalizeFormat1(): Promise<void> {
-    if (this.#hasFormat1) await this.remove(({ type }) => type === "format 1");
     const finalNames = new Set<string>();
     for (const file of filesOf(this.manifest)) {
       const name = finalFormat1Name(file);

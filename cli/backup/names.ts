@@ -10,6 +10,11 @@ export const MANIFEST_FILE = "manifest-4.json";
 /** The manifest of formats 1 to 3. It is never written, because a copy in format 1 is unreadable without it. */
 export const LEGACY_MANIFEST_FILE = "manifest.json";
 /**
+ * Marks a directory that may have files of earlier formats. The builds that wrote those would otherwise restore,
+ * continue and prune them as the whole backup. They take this file for a log, and reject its version.
+ */
+export const VERSION_FILE = "log-0-0.tikvseg";
+/**
  * The subdirectory of the tail that is being written, which is renamed at every checkpoint. `cp -r` lists a
  * subdirectory just before it copies its files, and slower tools can exclude it.
  */
@@ -79,6 +84,7 @@ export function partName(ts: Timestamp, index: number, id: string = ""): string 
 
 /** Parses a data file name; undefined for the manifests and unrelated files. */
 export function parseFileName(name: string): ParsedFileName | undefined {
+  if (name === VERSION_FILE) return undefined;
   for (const [type, pattern] of FILE_NAME_PATTERNS) {
     const match = pattern.exec(name);
     if (match === null) continue;

@@ -3,10 +3,13 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { cp, rm } from "node:fs/promises";
+import { cp, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { inDeletionOrder } from "../../cli/backup/directory.ts";
+import { decodeJson } from "../../cli/backup/payloads.ts";
+import { SegmentReader } from "../../cli/backup/segment.ts";
 import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { assertExit, historyIds, stateOf, upload } from "../helpers/backup_fixture.ts";
@@ -93,4 +96,53 @@ for (const [commit, version] of [["506cc425", 2], ["f0aeb673", 3]]) {
       assertExit(await tikv("backup", "verify", file("backup")), 0, /^3 of 3 files/);
     },
   );
+}
+
+for (const version of [1, 2, 3]) {
+  const fixture = fileURLToPath(new URL(`backup_${version}/backup`, import.meta.url));
+
+  test(`an upgrade of format ${version} leaves a file that earlier builds read and reject`, async () => {
+    await using file = await temporaryFiles();
+    await upload(fixture, file("backup"));
+    for (const command of [["rebuild"], ["prune", "--retain", "0s"], ["rebuild"]]) {
+      await tikvOk("backup", ...command, file("backup"));
+      // They read the header of every unlisted file that is named like a log of format 2.
+      const versions: number[] = [];
+      for (const name of await readdir(file("backup"))) {
+        if (!/^log-\d+-\d+\.tikvseg$/.test(name)) continue;
+        const reader = await SegmentReader.open(join(file("backup"), name));
+        const { payload } = await reader.next().finally(() => reader.close()) ?? assert.fail();
+        versions.push(decodeJson<{ tikvBackup: number }>(payload).tikvBackup);
+      }
+      assert.ok(versions.includes(4), `after ${command[0]}`);
+      assertExit(await tikv("backup", "verify", file("backup")), 0, /^(?![^]*warning)/);
+    }
+  });
+
+  test(`a prune of format ${version} that crashes after any deletion leaves an intact backup`, async () => {
+    await using file = await temporaryFiles();
+    await upload(fixture, file("crashed"));
+    await tikvOk("backup", "rebuild", file("crashed"));
+    await upload(file("crashed"), file("pruned"));
+    const { deleted } = JSON.parse(
+      await tikvOk("backup", "prune", file("pruned"), "--retain", "0s", "--json"),
+    );
+    assert.notDeepEqual(deleted, []);
+    await cp(file("pruned/manifest-4.json"), file("crashed/manifest-4.json"));
+    for (const name of inDeletionOrder(deleted.sort())) {
+      await rm(join(file("crashed"), name));
+      await tikvOk("backup", "verify", file("crashed"));
+    }
+  });
+
+  test(`a prune that upgrades format ${version} reports the files of its dry run`, async () => {
+    await using file = await temporaryFiles();
+    await upload(fixture, file("backup"));
+    const prune = async (...flags: string[]): Promise<string[]> =>
+      JSON.parse(await tikvOk("backup", "prune", file("backup"), "--retain", "0s", "--json", ...flags))
+        .deleted;
+    const planned = await prune("--dry-run");
+    assert.notDeepEqual(planned, []);
+    assert.deepEqual(await prune(), planned);
+  });
 }
