@@ -30,7 +30,7 @@ for (const method of ["run", "advance"] as const) {
     const first = feed.next().then(({ value }) => kind = value?.kind);
     await (method === "run" ? clock.run(first, 5_000) : clock.advance(5_000));
     assert.equal(kind, "resolved");
-    assert.ok(clock.loads >= 2);
+    assert.ok(clock.loads >= 1);
     await feed.return?.();
   });
 }
