@@ -2,10 +2,22 @@
 // Converts a registration's rows to committed changes. TiKV sends a 2PC write as a prewrite row with the
 // values, and a commit row with the commitTs.
 
-import { Event_LogType, type Event_Row, Event_Row_OpType } from "../../gen/cdcpb_pb.ts";
+import type { Event_LogType, Event_Row, Event_Row_OpType } from "../../gen/cdcpb_pb.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { KeyMap } from "../bytes/key_map.ts";
 import { EMPTY } from "../bytes/concat.ts";
+
+// Copies of the generated enums. If lazily loaded code imports protobuf-es, esbuild defers the initialization of
+// modules that the client needs at once.
+const LOG_TYPE: typeof Event_LogType = {
+  UNKNOWN: 0,
+  PREWRITE: 1,
+  COMMIT: 2,
+  ROLLBACK: 3,
+  COMMITTED: 4,
+  INITIALIZED: 5,
+};
+const OP_TYPE: typeof Event_Row_OpType = { UNKNOWN: 0, PUT: 1, DELETE: 2 };
 
 /** A committed change of one encoded key. All readers of a client share it. */
 export interface RowChange {
@@ -71,8 +83,8 @@ export class RowMatcher {
 
   /** Processes one row, whose bytes may be views of a shared buffer. */
   processRow(row: Event_Row): RowOutcome {
-    const isTwoPhase = row.type === Event_LogType.PREWRITE || row.type === Event_LogType.COMMIT ||
-      row.type === Event_LogType.ROLLBACK;
+    const isTwoPhase = row.type === LOG_TYPE.PREWRITE || row.type === LOG_TYPE.COMMIT ||
+      row.type === LOG_TYPE.ROLLBACK;
     if (isTwoPhase && this.#droppedTxns.has(row.startTs)) {
       this.#recordDroppedCommit(row);
       return "ok";
@@ -90,21 +102,21 @@ export class RowMatcher {
 
   #process(row: Event_Row): RowOutcome {
     switch (row.type) {
-      case Event_LogType.PREWRITE:
+      case LOG_TYPE.PREWRITE:
         this.#prewrite(row);
         return "ok";
-      case Event_LogType.COMMITTED:
+      case LOG_TYPE.COMMITTED:
         this.#commit(row, row);
         return "ok";
-      case Event_LogType.COMMIT:
+      case LOG_TYPE.COMMIT:
         if (this.#deferredRows === undefined) return this.#match(row) ? "ok" : "lost-prewrite";
         this.#deferredRows.push(this.#chargeRow(copyRow(row, false)));
         return "ok";
-      case Event_LogType.ROLLBACK:
+      case LOG_TYPE.ROLLBACK:
         if (this.#deferredRows === undefined) this.#removePrewrite(row);
         else this.#deferredRows.push(this.#chargeRow(copyRow(row, false)));
         return "ok";
-      case Event_LogType.INITIALIZED:
+      case LOG_TYPE.INITIALIZED:
         return this.#initialize();
       default:
         // Locks that write no data produce empty rows.
@@ -118,13 +130,13 @@ export class RowMatcher {
     let outcome: RowOutcome = "initialized";
     for (const row of deferredRows) {
       this.#charge(-rowSize(row));
-      if (row.type !== Event_LogType.COMMIT) continue;
+      if (row.type !== LOG_TYPE.COMMIT) continue;
       const isAmbiguous = this.#prewrites.get(row.startTs)?.get(row.key) === AMBIGUOUS;
       // If a commit has no prewrite, it happened before the scan's snapshot, and the scan has already
       // delivered it.
       if (!this.#match(row) && isAmbiguous) outcome = "lost-prewrite";
     }
-    for (const row of deferredRows) if (row.type === Event_LogType.ROLLBACK) this.#removePrewrite(row);
+    for (const row of deferredRows) if (row.type === LOG_TYPE.ROLLBACK) this.#removePrewrite(row);
     return outcome;
   }
 
@@ -159,7 +171,7 @@ export class RowMatcher {
   }
 
   #recordDroppedCommit({ type, commitTs }: Event_Row): void {
-    if (type !== Event_LogType.COMMIT || commitTs <= this.#checkpointTs) return;
+    if (type !== LOG_TYPE.COMMIT || commitTs <= this.#checkpointTs) return;
     if (this.minDroppedCommitTs === undefined || commitTs < this.minDroppedCommitTs) {
       this.minDroppedCommitTs = commitTs;
     }
@@ -196,7 +208,7 @@ export class RowMatcher {
     if (commitTs <= this.#checkpointTs) return;
     this.#emit({
       key: key.slice(),
-      value: opType === Event_Row_OpType.DELETE ? undefined : value.slice(),
+      value: opType === OP_TYPE.DELETE ? undefined : value.slice(),
       oldValue: oldValue.length === 0 ? undefined : oldValue.slice(),
       startTs,
       commitTs,
@@ -206,7 +218,7 @@ export class RowMatcher {
 }
 
 function isValueMissing({ opType, value }: Event_Row): boolean {
-  return opType === Event_Row_OpType.PUT && value.length === 0;
+  return opType === OP_TYPE.PUT && value.length === 0;
 }
 
 function isSameWrite(a: Event_Row, b: Event_Row): boolean {
@@ -230,7 +242,7 @@ function rowSize({ key, value, oldValue }: Event_Row): number {
 const ROW_OVERHEAD_BYTES = 800;
 /** Marks a key with several prewrites whose order is unknown. */
 const AMBIGUOUS = {
-  opType: Event_Row_OpType.UNKNOWN,
+  opType: OP_TYPE.UNKNOWN,
   key: EMPTY,
   value: EMPTY,
   oldValue: EMPTY,
