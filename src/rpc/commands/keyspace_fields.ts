@@ -232,15 +232,9 @@ function decodeKeyError(error: KeyError, keys: ApiKeyCodec): KeyError {
   const decoded: KeyError = { ...error };
   if (error.locked !== undefined) decoded.locked = decodeLock(error.locked, keys);
   if (error.conflict !== undefined) decoded.conflict = decodeConflict(error.conflict, keys);
-  if (error.alreadyExist !== undefined) decoded.alreadyExist = withDecodedKey(error.alreadyExist, keys);
-  if (error.commitTsExpired !== undefined) {
-    decoded.commitTsExpired = withDecodedKey(error.commitTsExpired, keys);
-  }
-  if (error.assertionFailed !== undefined) {
-    decoded.assertionFailed = withDecodedKey(error.assertionFailed, keys);
-  }
-  if (error.txnLockNotFound !== undefined) {
-    decoded.txnLockNotFound = withDecodedKey(error.txnLockNotFound, keys);
+  for (const name of ["alreadyExist", "commitTsExpired", "assertionFailed", "txnLockNotFound"] as const) {
+    const detail = error[name];
+    if (detail !== undefined) Object.assign(decoded, { [name]: withDecodedKey(detail, keys) });
   }
   if (error.txnNotFound !== undefined) {
     decoded.txnNotFound = { ...error.txnNotFound, primaryKey: keys.decodeKey(error.txnNotFound.primaryKey) };
