@@ -131,6 +131,8 @@ export interface RegionAttempt<I, O> {
   readonly peer: RegionPeer;
   readonly request: RegionRequest<I, O>;
   readonly operation: Operation;
+  /** The current time, if the caller has just read it. */
+  readonly now?: number | undefined;
   readonly kind?: ReadType | undefined;
   readonly busyThresholdMs?: number | undefined;
   /** The peer whose store forwards the request to `peer`. */
@@ -145,7 +147,7 @@ export interface RegionAttempt<I, O> {
  */
 export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>): Promise<O> {
   const { request, request: { command }, operation, operation: { deadline } } = args;
-  const now = options.settings.environment.clock.now();
+  const now = args.now ?? options.settings.environment.clock.now();
   if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
   const body = request.encoded ??= encodeBody(request);
   // A request that processes a whole region takes long without any queue.
@@ -246,6 +248,7 @@ function send<I, O>(
     deadline: lateHandler === undefined
       ? attemptDeadline
       : new Deadline(clock, now + lateHandler.timeoutMs, undefined, now),
+    now,
     signal: deadline.token,
     operation: operation.name,
     attempt: operation.attempts,

@@ -69,6 +69,7 @@ export class RegionSender {
     region: Region,
     request: RegionRequest<I, O>,
     operation: Operation,
+    now?: number,
   ): Promise<O> | undefined {
     const peer = region.leader;
     const { store } = peer;
@@ -78,7 +79,7 @@ export class RegionSender {
     ) {
       return undefined;
     }
-    return sendAttempt(this.#options, { region, peer, request, operation });
+    return sendAttempt(this.#options, { region, peer, request, operation, now });
   }
 
   /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */

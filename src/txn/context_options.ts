@@ -40,10 +40,11 @@ export function pickContextOptions(
 
 /** Returns undefined if all fields are defaults, so that requests reuse the peer's encoded context. */
 export function omitIfDefault(fields: ContextFields): ContextFields | undefined {
-  const hasNonDefault = Object.values(fields).some((value) =>
-    value !== undefined && value !== 0 && value !== false
-  );
-  return hasNonDefault ? fields : undefined;
+  for (const name in fields) {
+    const value = fields[name as keyof ContextFields];
+    if (value !== undefined && value !== 0 && value !== false) return fields;
+  }
+  return undefined;
 }
 
 function checkResourceTag(name: string, tag: Uint8Array | ResourceTagger): Uint8Array | ResourceTagger {

@@ -29,6 +29,7 @@ export interface EntryRequest {
   readonly body: EncodedMessage;
   readonly plain?: unknown;
   readonly deadline: Deadline;
+  readonly now?: number | undefined;
   /** Priority in the queue; higher goes first. */
   readonly priority: number;
   readonly trace?: RequestTrace | undefined;

@@ -139,7 +139,7 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
     resolve: (response: unknown) => void,
     reject: (reason: unknown) => void,
   ): void {
-    const now = this.#target.clock.now();
+    const now = request.now ?? this.#target.clock.now();
     const size = messageSize(request.context, request.body) + ENVELOPE_BYTES;
     const entry = new BatchEntry(++this.#lastId, request, { size, now, owner: this }, resolve, reject);
     this.#pendingCount++;

@@ -46,6 +46,8 @@ export interface ChannelRequest {
   /** The body before serialization. */
   readonly plain?: unknown;
   readonly deadline: Deadline;
+  /** The current time, if the caller knows it: reading the clock is 3% of the CPU time of a small read. */
+  readonly now?: number | undefined;
   readonly priority: number;
   readonly forwardedHost: string | undefined;
   readonly trace?: RequestTrace | undefined;

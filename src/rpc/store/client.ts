@@ -82,6 +82,8 @@ export interface StoreRequest<I> {
 
 export interface StoreCallOptions extends RequestTrace {
   readonly deadline: Deadline;
+  /** The time of the call, if known. */
+  readonly now?: number | undefined;
   /** The operation's signal, for interceptors. It may differ from the deadline's. */
   readonly signal?: AbortSignal | undefined;
   /** 1 for the first attempt of the operation. */
@@ -208,7 +210,7 @@ export class StoreClient {
     options: StoreCallOptions,
   ): Promise<O> {
     if (this.#interceptors.length > 0) return this.#callIntercepted(store, command, request, options);
-    return this.#send(store, command, request, options);
+    return this.#send(store, command, request, options, options.now);
   }
 
   #send<I, O>(
@@ -216,6 +218,7 @@ export class StoreClient {
     command: Descriptor<I, O>,
     request: StoreRequest<I>,
     options: StoreCallOptions,
+    now?: number,
   ): Promise<O> {
     if (this.#isClosed) return Promise.reject(closedError());
     // Run the guards here, so that they see the request as modified by interceptors.
@@ -243,6 +246,7 @@ export class StoreClient {
       body: request.body,
       plain: request.plain,
       deadline: options.deadline,
+      now,
       priority: options.priority ?? 0,
       permit: options.permit,
       forwardedHost: options.forwardedHost,
@@ -258,7 +262,7 @@ export class StoreClient {
 
   async #sendAfterTtlCheck(address: string, request: ChannelRequest): Promise<unknown> {
     await this.#ttlChecks.assertEnabled(address, request);
-    return await this.#getChannel(address).send(request);
+    return await this.#getChannel(address).send({ ...request, now: undefined });
   }
 
   /**

@@ -73,7 +73,9 @@ async function planAndCommit(
       const { commitTs, path } = await commitTransaction(commitState, operation);
       locks.rollBackUndetermined("committed");
       emitCommit(commitState, operation, { ...size, error: undefined });
-      invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
+      if (settings.onCommit) {
+        invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
+      }
       return attachToJson({ commitTs, path });
     } catch (error) {
       emitCommit(commitState, operation, { ...size, error });
