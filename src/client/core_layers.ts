@@ -107,9 +107,11 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const { observe, environment: { clock } } = settings;
   const warn = createOverloadWarning(clock, observe);
   const lag = new LagMeter(clock);
+  const limiter = new BurstLimiter(clock);
   const calls = new CallLimit({
     clock,
     lag,
+    backlog: limiter,
     maxPendingCalls: settings.maxPendingCalls,
     onRejected: (error) => {
       observe({ type: "call-rejected" });
@@ -130,7 +132,15 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
     if (prefetchKeyspace !== undefined) pd.mode.refreshIfStale(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
     const ownsTransport = transport !== options.transport;
-    return createCoreLayers(pd, { ...options, running, admission, transport, ownsTransport, keyspace });
+    return createCoreLayers(pd, {
+      ...options,
+      running,
+      limiter,
+      admission,
+      transport,
+      ownsTransport,
+      keyspace,
+    });
   } catch (error) {
     await pd.close();
     throw error;
@@ -197,6 +207,7 @@ interface ConnectedOptions extends CoreOptions {
   readonly transport: CachingTransport;
   readonly ownsTransport: boolean;
   readonly running: InFlightCalls;
+  readonly limiter: BurstLimiter;
   readonly admission: Admission;
   readonly keyspace: KeyspaceIdentity | undefined;
 }
@@ -269,7 +280,7 @@ function createSafeTsStores({ meta }: PdService, targets: StoreTargets): SafeTsS
 }
 
 function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
-  const { settings, running, admission, transport, keyspace, prefetches, throttleOf } = options;
+  const { settings, running, limiter, admission, transport, keyspace, prefetches, throttleOf } = options;
   const { environment, observe } = settings;
   const keys = createKeyCodec(settings, keyspace, "raw");
   const api = createApiCodec(keys, keyspace?.name);
@@ -284,7 +295,6 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
   });
 
   const closing = new Canceler(() => new TikvError("closed", "The client was closed"));
-  const limiter = new BurstLimiter(settings.environment.clock);
   const sessionBase = { settings, closing: closing.signal, running, limiter };
 
   const sharedByKeyspace = () => getSharedMetadata(transport, core, `${settings.apiVersion} ${keyspace?.id}`);

@@ -40,9 +40,12 @@ export function createInternals(layers: CoreLayers, feeds: ClientInternals["feed
     feeds,
     closing: layers.closing,
     draining: {
-      transaction: (body, options) => {
+      transaction: async (body, options) => {
         const txn = layers.txn();
-        return new Transactions({ ...txn, session: admittedSession(txn.session) }, {}).run(body, options);
+        return await new Transactions({ ...txn, session: admittedSession(txn.session) }, {}).run(
+          body,
+          options,
+        );
       },
     },
     warn: (message, cause) => void observe({ type: "warning", message, cause }),

@@ -44,11 +44,13 @@ export class ConnectedTxnClient implements TxnClient {
     return this.#layers.running.isClosed;
   }
 
-  async transaction<T>(
-    body: (txn: Transaction) => Promise<T> | T,
-    options?: TransactionOptions,
-  ): Promise<T> {
-    return await this.#transactions().run(body, options);
+  // Not async: each async function adds 500 bytes to a transaction that waits to start.
+  transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T> {
+    try {
+      return this.#transactions().run(body, options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   async begin(options?: BeginOptions): Promise<Transaction> {

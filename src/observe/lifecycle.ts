@@ -25,6 +25,8 @@ export interface CallEnvironment {
   readonly closing?: AbortSignal | undefined;
   readonly running?: InFlightCalls | undefined;
   readonly limiter?: BurstLimiter | undefined;
+  /** Delays a call within its timeout. */
+  readonly gate?: { enter(deadline: Deadline): Promise<void> | undefined } | undefined;
   /** Whether calls belong to work that was already admitted, and so may run while the client drains. */
   readonly isAdmitted?: boolean | undefined;
   /** Whether calls are steps of another call, and so emit no `call` or `slow-call` event. */
@@ -61,25 +63,26 @@ export function runOperation<T>(
 }
 
 async function run<T>(
-  { limiter }: CallEnvironment,
+  { limiter, gate }: CallEnvironment,
   call: PublicCall,
   work: (operation: Operation) => Promise<T>,
 ): Promise<T> {
-  let isAdmitted = false;
   try {
     call.enter();
-    isAdmitted = true;
     const delay = limiter?.enter();
     if (delay !== undefined) await delay;
+    // Wait before the operation and the span exist, which saves memory for each of many waiting calls.
+    const turn = gate?.enter(call.deadline);
+    if (turn !== undefined) await turn;
     const operation = call.begin();
     const runInSpan = call.span();
     return await (runInSpan === undefined
       ? work(operation)
       : runInSpan(() => runTraced(call, operation, work)));
   } catch (error) {
-    // Rejecting a promise before it has a handler is slow, and an overloaded client rejects most calls.
-    if (!isAdmitted) await undefined;
-    throw withCallerFrames(call.fail(error));
+    const failure = call.fail(error);
+    await call.delayFailure();
+    throw withCallerFrames(failure);
   } finally {
     call.leave();
     call.emit();
@@ -111,6 +114,7 @@ export class PublicCall {
   readonly #work: Work | undefined;
   /** Undefined unless the call emits events. */
   readonly #startedAt: number | undefined;
+  #deadline: Deadline | undefined;
   #operation: Operation | undefined;
   /** Present if the call may emit `slow-call`. */
   readonly #times: LatencyBreakdown | undefined;
@@ -135,11 +139,17 @@ export class PublicCall {
     this.#isInFlight = true;
   }
 
-  /** Creates the operation; see {@linkcode begin}. */
+  /** Begins the timeout on first use; see {@linkcode startTimeout}. */
+  get deadline(): Deadline {
+    return this.#deadline ??= startTimeout(this.#client, this.#name, this.#options, this.#defaults);
+  }
+
+  /** Creates the operation. */
   begin(): Operation {
-    const start = { name: this.#name, options: this.#options, defaults: this.#defaults, work: this.#work };
+    const client = this.#client;
     this.#times?.addStep("turn", this.#elapsedMs());
-    return this.#operation = begin(this.#client, start, this.#times);
+    const times = this.#times ?? client.times;
+    return this.#operation = createOperation(client, this.#name, this.deadline, this.#work, times);
   }
 
   /** Returns the span wrapper of the call, if it is traced. */
@@ -159,8 +169,13 @@ export class PublicCall {
     return failure;
   }
 
+  /** Must be awaited after `fail()`; see `CallLimit.delayFailure()`. */
+  delayFailure(): Promise<void> | undefined {
+    return this.#client.running?.limit?.delayFailure(this.#error);
+  }
+
   leave(): void {
-    if (this.#isInFlight) leave(this.#client, this.#name, this.#error);
+    if (this.#isInFlight) leave(this.#client, this.#error);
   }
 
   /** Emits `call`, and `slow-call` if it applies. */
@@ -172,6 +187,7 @@ export class PublicCall {
     const error = this.#error;
     observe({ type: "call", operation, durationMs, error });
     if (this.#times === undefined) return;
+    if (this.#operation === undefined) this.#times.addStep("turn", durationMs);
     this.#times.addWaits(this.#operation?.waits ?? []);
     if (durationMs <= slowCallMs) return;
     const { requests, waits, steps } = this.#times;
@@ -198,8 +214,8 @@ function enter(client: CallEnvironment, name: string): void {
 }
 
 /** Ends a call that was admitted, with the kind of its error. */
-export function leave(client: CallEnvironment, name: string, error?: ErrorKind | "other"): void {
-  if (!isNested(client)) client.running?.limit?.leave(name, error);
+export function leave(client: CallEnvironment, error?: ErrorKind | "other"): void {
+  if (!isNested(client)) client.running?.limit?.leave(error);
   client.running?.leave();
 }
 
@@ -207,12 +223,18 @@ function isNested({ work, isInternal }: CallEnvironment): boolean {
   return work !== undefined || isInternal === true;
 }
 
-/** Creates an admitted call's operation. Throws if the client is closed, the signal aborted or an option invalid. */
-export function begin(
+/** Creates an admitted call's operation; see {@linkcode startTimeout}. */
+export function begin(client: CallEnvironment, { name, options, defaults, work }: OperationInit): Operation {
+  return createOperation(client, name, startTimeout(client, name, options, defaults), work, client.times);
+}
+
+/** Throws if the client is closed, the signal aborted or an option invalid. */
+function startTimeout(
   client: CallEnvironment,
-  { name, options, defaults, work }: OperationInit,
-  times: LatencyBreakdown | undefined = client.times,
-): Operation {
+  name: string,
+  options: CallOptions | undefined,
+  defaults: CallOptions,
+): Deadline {
   const { settings, closing } = client;
   if (closing?.aborted) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
   client.onUse?.();
@@ -225,8 +247,17 @@ export function begin(
     }
   }
   if (signal?.aborted) throw signal.reason;
-  const { environment, observe: observer, tracer, lockBackoffMs } = settings;
-  const deadline = Deadline.after(environment.clock, timeoutMs, signal);
+  return Deadline.after(settings.environment.clock, timeoutMs, signal);
+}
+
+function createOperation(
+  client: CallEnvironment,
+  name: string,
+  deadline: Deadline,
+  work: Work | undefined,
+  times: LatencyBreakdown | undefined,
+): Operation {
+  const { closing, settings: { environment, observe: observer, tracer, lockBackoffMs } } = client;
   const tracing = tracer?.nested;
   return new Operation(name, {
     deadline,

@@ -45,7 +45,7 @@ export interface ScanContext {
   readonly timing?: PageTiming | undefined;
 }
 
-type PageCall = Pick<PublicCall, keyof PublicCall>;
+type PageCall = Omit<PublicCall, "deadline">;
 
 /** Sends one request. Fewer entries than `limit` means that the range is exhausted. */
 export type LoadPage<E> = (
@@ -93,6 +93,7 @@ export function nestedPageCall(operation: Operation): PageCall {
     begin: () => operation,
     span: noop,
     fail: (error) => operation.fail(error),
+    delayFailure: noop,
     leave: noop,
     emit: noop,
   };
@@ -192,7 +193,9 @@ class PageReader<E extends PageEntry> implements Pages<E> {
         if (entries.length > 0) return { done: false, value: entries };
       } catch (error) {
         isClosedEarly = error === EARLY_CLOSE_REASON;
-        throw call.fail(error);
+        const failure = call.fail(error);
+        await call.delayFailure();
+        throw failure;
       } finally {
         this.#isReading = false;
         call.leave();

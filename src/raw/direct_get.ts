@@ -40,14 +40,16 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
   assertKeySize(session.settings, key);
   let value: Uint8Array | undefined;
   let errorKind: ErrorKind | "other" | undefined;
-  const permit = admit(session, OPERATION_NAME);
+  let isAdmitted = false;
   try {
+    const permit = admit(session, OPERATION_NAME);
+    isAdmitted = true;
     if (permit !== undefined) await permit;
     const operation = begin(session, { name: OPERATION_NAME, options, defaults });
     try {
       const request = createGetRequest(scope, key);
       const region = routing.regions.peek(key);
-      const pending = region && sender.sendToLeader(region, request, operation);
+      const pending = region && sender.sendToLeader(region, request, operation, operation.deadline.startedAt);
       let response: RawGetResponse | Stale = STALE;
       if (region !== undefined && pending !== undefined) {
         let firstResponse: RawGetResponse | undefined;
@@ -64,11 +66,14 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
       }
       value = valueOf(response === STALE ? await sendToKey(routing, key, { request, operation }) : response);
     } catch (error) {
-      errorKind = kindOf(error);
       throw withCallerFrames(operation.fail(error));
     }
+  } catch (error) {
+    errorKind = kindOf(error);
+    await session.running?.limit?.delayFailure(errorKind);
+    throw error;
   } finally {
-    leave(session, OPERATION_NAME, errorKind);
+    if (isAdmitted) leave(session, errorKind);
   }
   return value === undefined ? undefined : codec.decodeValueOf(value, inputKey);
 }

@@ -5,6 +5,7 @@ import { Work } from "../async/operation/work.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import { Instant } from "../async/time/clock.ts";
 import { NO_PRETENURE } from "../bytes/pretenure.ts";
+import { CALL_OPTION_NAMES } from "../config/checks.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import type { WriteOutcome } from "../errors.ts";
 import {
@@ -49,11 +50,13 @@ export class Transactions {
   /** The session for `transaction()`, whose bursts are paced by `session.starts`. */
   readonly #gatedSession: TxnSession;
   readonly #contention: ClientContention;
+  #defaultSettings: ReturnType<typeof checkTransactionOptions> | undefined;
 
   constructor(dependencies: TransactionsDependencies, defaults: CallOptions) {
     this.#dependencies = dependencies;
     this.#admittedSession = admittedSession(dependencies.session);
-    this.#gatedSession = { ...dependencies.session, limiter: undefined };
+    const { starts: gate } = dependencies.session;
+    this.#gatedSession = { ...dependencies.session, gate, limiter: gate?.limiter };
     this.#defaults = defaults;
     this.#contention = dependencies.session.contention ??
       new ClientContention(dependencies.session.settings.environment.clock);
@@ -76,25 +79,24 @@ export class Transactions {
     return createTransactionView(core, handle);
   }
 
-  /** Runs a callback in a transaction, with retries. */
-  async run<T>(body: (txn: Transaction) => Promise<T> | T, options: TransactionOptions = {}): Promise<T> {
+  /** Runs a callback in a transaction, with retries. Throws synchronously if an argument is invalid. */
+  run<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T> {
     const { session } = this.#dependencies;
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
-    const settings = checkTransactionOptions(options, session.settings);
+    const settings = options === undefined || hasOnlyCallOptions(options)
+      ? this.#defaultSettings ??= checkTransactionOptions({}, session.settings)
+      : checkTransactionOptions(options, session.settings);
     if (settings.pipelined !== undefined && (settings.pessimisticAfter ?? Infinity) !== Infinity) {
       throw new TypeError(
         'Cannot use "pipelined" together with "pessimisticAfter": ' +
           "pipelined transactions take no pessimistic locks",
       );
     }
-    const call = { timeoutMs: options.timeoutMs, signal: options.signal };
-    return await runOperation(
+    const call = options && { timeoutMs: options.timeoutMs, signal: options.signal };
+    return runOperation(
       this.#gatedSession,
       { name: "transaction", options: call, defaults: this.#defaults },
-      (operation) => {
-        const start = (): Promise<T> => this.#runAttempts(body, settings, operation);
-        return session.starts?.run(operation, start) ?? start();
-      },
+      (operation) => this.#runAttempts(body, settings, operation),
     );
   }
 
@@ -113,8 +115,12 @@ export class Transactions {
       pessimisticAfter,
       closing: session.closing,
       skipsBackoff: (error) => reservation?.next?.queuedError === error,
-      onEnd: () => reservation?.end(),
+      onEnd: () => {
+        session.running?.limit?.countAttempt(-1);
+        reservation?.end();
+      },
       begin: async ({ number, isEscalated }, attemptOperation) => {
+        session.running?.limit?.countAttempt(1);
         const isPessimistic = settings.isPessimistic || isEscalated;
         const canRetry = number < maxAttempts;
         const prediction = reservation?.next;
@@ -293,6 +299,12 @@ export class Transactions {
       await this.#dependencies.locks.getOutcome({ ...txn, isAbandoned: true }, operation),
     );
   }
+}
+
+/** Such calls share their settings. `runOperation()` validates these options. */
+function hasOnlyCallOptions(options: TransactionOptions): boolean {
+  return options !== null && Object.getPrototypeOf(options) === Object.prototype &&
+    Object.getOwnPropertyNames(options).every((name) => CALL_OPTION_NAMES.has(name));
 }
 
 const NO_DEADLINE = { at: Infinity, startedAt: 0 };

@@ -6,7 +6,7 @@
 // - CPU: a call that is rejected at a store has already cost most of the CPU time of one that succeeds. So when
 //   calls fail for lack of time and the event loop is saturated, only a few more start than succeed.
 
-import { type ErrorKind, TikvError } from "../../errors.ts";
+import { type ErrorContext, type ErrorKind, TikvError } from "../../errors.ts";
 import { type Clock, inNextTurn } from "../time/clock.ts";
 import type { LagMeter } from "../time/lag_meter.ts";
 
@@ -15,19 +15,18 @@ export interface CallLimitOptions {
   readonly lag: LagMeter;
   /** See the client option. */
   readonly maxPendingCalls: number;
+  /** The calls that wait for the event loop. */
+  readonly backlog: { readonly length: number };
   readonly onRejected: (error: TikvError) => void;
 }
 
 /** Counts the pending calls, without those inside a transaction. */
 export class CallLimit {
-  /** The most calls that started in one event loop turn, or fewer once they have finished. */
-  burstSize = 0;
-  /** The transactions that wait to start, each of which weighs as much as another call. */
-  unstarted: { readonly length: number } = [];
   readonly #options: CallLimitOptions;
-  /** The weight and the number of the pending calls. */
   #pending = 0;
-  #pendingCount = 0;
+  /** The running attempts of transactions. */
+  #attempts = 0;
+  #burstSize = 0;
   #calls = 0;
   /** Calls in this event loop turn, counted only while many are pending. */
   #turnCalls = 0;
@@ -39,10 +38,15 @@ export class CallLimit {
   #finished = 0;
   #expired = 0;
   #throttled = 0;
-  #saturatedError: TikvError | undefined;
+  #nextTurn: Promise<void> | undefined;
 
   constructor(options: CallLimitOptions) {
     this.#options = options;
+  }
+
+  /** The most calls that started in one event loop turn, or fewer once they have finished. */
+  get burstSize(): number {
+    return this.#burstSize;
   }
 
   /** Whether the client is near `maxPendingCalls`. */
@@ -52,9 +56,7 @@ export class CallLimit {
 
   /** The weight without the largest burst, each of whose calls may continue with a transaction. */
   get #charged(): number {
-    const { burstSize, unstarted: { length } } = this;
-    return this.#pending - burstSize * TRANSACTION_WEIGHT -
-      Math.max(0, length - burstSize) * (TRANSACTION_WEIGHT - 1);
+    return this.#pending - this.#burstSize + Math.max(0, this.#attempts - this.#burstSize) * ATTEMPT_WEIGHT;
   }
 
   /** The retry budget: throws if a failed call would be pending this long while others need its place. */
@@ -67,36 +69,49 @@ export class CallLimit {
 
   /** Counts a call until `leave()`, or throws `overloaded`. */
   enter(name: string): void {
-    const weight = weightOf(name);
-    const isDue = this.#pending >= MIN_WATCHED_CALLS && ++this.#calls % CALLS_PER_CLOCK_READ === 0;
-    if (isDue || this.#tokens !== Infinity) this.#takeToken();
+    const weight = this.#pending + this.#attempts * ATTEMPT_WEIGHT;
+    const isDue = weight >= MIN_WATCHED_CALLS && ++this.#calls % CALLS_PER_CLOCK_READ === 0;
+    if (isDue || this.#tokens !== Infinity) this.#takeToken(weight);
     const max = this.#options.maxPendingCalls;
     // The largest burst does not count, so that one `Promise.all()` of any size is not rejected.
-    const isCounted = this.#pending >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
-    if (isCounted) this.burstSize = Math.max(this.burstSize, this.#turnCalls + 1);
-    if (this.#charged >= max) {
+    const isCounted = weight >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
+    if (isCounted) this.#burstSize = Math.max(this.#burstSize, this.#turnCalls + 1);
+    if (weight >= max && this.#charged >= max) {
       this.#expired++;
-      this.#reject(
-        new TikvError("overloaded", `Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`),
-      );
+      this.#reject(overloadedError(`Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`));
     }
     if (isCounted && this.#turnCalls++ === 0) inNextTurn(this.#options.clock, () => this.#turnCalls = 0);
-    this.#pending += weight;
-    this.#pendingCount++;
+    this.#pending++;
   }
 
-  leave(name: string, error: ErrorKind | "other" | undefined): void {
-    this.#pending -= weightOf(name);
-    if (--this.#pendingCount < this.burstSize) this.burstSize = this.#pendingCount;
+  leave(error: ErrorKind | "other" | undefined): void {
+    if (--this.#pending < this.#burstSize) this.#burstSize = this.#pending;
     if (error === "overloaded" || error === "timeout") this.#expired++;
     else {
       this.#finished++;
-      this.#tokens += STARTS_PER_SUCCESS;
+      if (this.#tokens !== Infinity) this.#tokens += STARTS_PER_SUCCESS;
     }
   }
 
-  #takeToken(): void {
-    const { clock, lag } = this.#options;
+  /** Counts an attempt of a transaction that begins or ends. */
+  countAttempt(change: 1 | -1): void {
+    this.#attempts += change;
+  }
+
+  /**
+   * Delays an `overloaded` error until the next event loop turn. Otherwise, callers that retry at once would keep
+   * the event loop from finishing the pending calls.
+   */
+  delayFailure(kind: ErrorKind | "other" | undefined): Promise<void> | undefined {
+    const { clock } = this.#options;
+    if (kind !== "overloaded" || clock.turn === undefined) return undefined;
+    return this.#nextTurn ??= new Promise((resolve) =>
+      clock.turn?.(() => resolve(this.#nextTurn = undefined))
+    );
+  }
+
+  #takeToken(weight: number): void {
+    const { clock, lag, backlog } = this.#options;
     const now = clock.now();
     lag.watch(now);
     const elapsedMs = now - this.#intervalStart;
@@ -112,16 +127,14 @@ export class CallLimit {
       this.#finished = this.#expired = this.#throttled = 0;
     }
     // A client with few pending calls has CPU time for another.
-    if (this.#tokens >= 1) this.#tokens--;
-    else if (this.#pending >= MIN_WATCHED_CALLS) {
-      this.#throttled++;
-      // Constructing an error walks the stack, which would take most of the CPU time of a rejection.
-      const template = this.#saturatedError ??= new TikvError(
-        "overloaded",
+    if (this.#tokens === Infinity || weight < MIN_WATCHED_CALLS) return;
+    if (this.#tokens >= 1 && backlog.length === 0) return void this.#tokens--;
+    this.#throttled++;
+    this.#reject(
+      overloadedError(
         "Cannot start the call: the event loop is saturated, and calls arrive faster than they finish",
-      );
-      this.#reject(Object.assign(Object.create(template), template));
-    }
+      ),
+    );
   }
 
   #reject(error: TikvError): never {
@@ -130,12 +143,17 @@ export class CallLimit {
   }
 }
 
-function weightOf(name: string): number {
-  return name === "transaction" ? TRANSACTION_WEIGHT : 1;
+/** Creates an `overloaded` error without a stack trace, which would take most of the CPU time of a rejection. */
+export function overloadedError(message: string, context?: ErrorContext): TikvError {
+  const limit = Reflect.get(Error, "stackTraceLimit");
+  const isLimited = limit !== undefined && Reflect.set(Error, "stackTraceLimit", 0);
+  const error = new TikvError("overloaded", message, { context });
+  if (isLimited) Reflect.set(Error, "stackTraceLimit", limit);
+  return error;
 }
 
-/** A transaction that waits for a store holds about 25 kB, and another call at most 6 kB. */
-const TRANSACTION_WEIGHT = 5;
+/** An attempt that waits for a store holds about 25 kB, and a call at most 6 kB. */
+const ATTEMPT_WEIGHT = 4;
 const CROWDED_RATIO = 0.8;
 /** Retries that follow a split or a leader transfer are over by then. */
 const FREE_RETRY_MS = 1_000;

@@ -229,7 +229,8 @@ export class Operation {
     }
     // All operations of a closed client share one error instance.
     const callerError = error.kind === "closed" ? cloneError(error) : this.#withBackoffCause(error);
-    markForCallerFrames(callerError);
+    // An overloaded client rejects most calls, and cannot afford a stack trace for each.
+    if (error.kind !== "overloaded") markForCallerFrames(callerError);
     return withContext(callerError, this.#context());
   }
 

@@ -94,25 +94,39 @@ function containsBytes(item: unknown): boolean {
  */
 export class BurstLimiter {
   readonly #clock: Clock;
-  #waiters: (() => void)[] = [];
+  readonly #perTurn: number;
+  readonly #isExclusive: boolean;
+  readonly #waiters: (() => void)[] = [];
   /** Calls since the last microtask checkpoint. */
   #burstSize = 0;
+  #isBypassed = false;
 
-  constructor(clock: Clock) {
+  /** With `isExclusive`, it holds one burst at a time, and the calls that arrive meanwhile pass. */
+  constructor(clock: Clock, { perTurn = MAX_ADMITTED_PER_TICK, isExclusive = false } = {}) {
     this.#clock = clock;
+    this.#perTurn = perTurn;
+    this.#isExclusive = isExclusive;
+  }
+
+  /** The number of waiting calls. */
+  get length(): number {
+    return this.#waiters.length;
   }
 
   /** Returns a promise only if the caller must wait. */
   enter(): Promise<void> | undefined {
     if (this.#clock.turn === undefined) return undefined;
-    if (this.#burstSize++ === 0) microtask(() => this.#burstSize = 0);
-    if (this.#burstSize <= MAX_BURST && this.#waiters.length === 0) return undefined;
+    if (this.#burstSize++ === 0) {
+      microtask(() => this.#burstSize = 0);
+      this.#isBypassed = this.#isExclusive && this.#waiters.length > 0;
+    }
+    if (this.#isBypassed || (this.#burstSize <= MAX_BURST && this.#waiters.length === 0)) return undefined;
     if (this.#waiters.length === 0) this.#clock.turn(this.#admit);
     return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
   readonly #admit = (): void => {
-    for (const resolve of this.#waiters.splice(0, MAX_ADMITTED_PER_TICK)) resolve();
+    for (const resolve of this.#waiters.splice(0, this.#perTurn)) resolve();
     if (this.#waiters.length > 0) this.#clock.turn?.(this.#admit);
   };
 }

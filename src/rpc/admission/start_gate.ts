@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Delays the start of `client.transaction()` while it could only wait: for PD, for the event loop, or because
-// every store has a queue. A transaction that waits here holds about 3 kB instead of 25, and rejecting it takes
+// every store has a queue. A transaction that waits here holds about 1 kB instead of 25, and rejecting it takes
 // little CPU time. Its store is not known yet, so a single store with room opens the gate.
 
-import type { Operation } from "../../async/operation/operation.ts";
+import { overloadedError } from "../../async/operation/call_limit.ts";
 import { Work } from "../../async/operation/work.ts";
 import { inNextTurn } from "../../async/time/clock.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
+import { BurstLimiter } from "../../async/time/time_slice.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import { Gate, type GateDeps, Waiter } from "./gate.ts";
 
@@ -15,6 +17,8 @@ export interface StartGateDeps extends GateDeps {
 }
 
 export class StartGate extends Gate<Waiter> {
+  /** Paces a burst before its timeouts begin, so that they do not include the wait for the client's own CPU. */
+  readonly limiter: BurstLimiter;
   protected readonly windowSize: number = Infinity;
   protected readonly latencyMs = 0;
   readonly #deps: StartGateDeps;
@@ -27,28 +31,20 @@ export class StartGate extends Gate<Waiter> {
   constructor(deps: StartGateDeps) {
     super(deps, { address: "", lane: "writes" }, MAX_BACKLOG);
     this.#deps = deps;
-    deps.calls.unstarted = this.queue;
+    this.limiter = new BurstLimiter(deps.clock, { perTurn: MAX_PER_TURN, isExclusive: true });
   }
 
-  /** Calls `start` once the transaction may start, which must lead to `onTimestamp()`. */
-  run<T>(operation: Operation, start: () => Promise<T>): Promise<T> {
-    if (this.queue.length === 0 && this.hasRoom()) {
-      this.pass();
-      return start();
-    }
-    const { deadline, times } = operation;
-    const now = deadline.clock.now();
-    return new Promise<TikvError | undefined>((resolve) => {
-      const timeoutMs = deadline.at - deadline.startedAt;
-      const waiter = new Waiter(this, { work: NEW_WORK, deadline, timeoutMs });
-      waiter.expiresAt -= Math.min(timeoutMs * MARGIN_RATIO, MAX_MARGIN_MS);
-      waiter.onTurn = resolve;
-      this.add(waiter, now, Infinity);
+  /** Returns a promise if the transaction must wait. Unless that rejects, `onTimestamp()` must follow. */
+  enter(deadline: Deadline): Promise<void> | undefined {
+    if (this.queue.length === 0 && this.hasRoom()) return void this.pass();
+    const timeoutMs = deadline.at - deadline.startedAt;
+    const waiter = new Waiter(this, { work: NEW_WORK, deadline, timeoutMs });
+    waiter.expiresAt -= Math.min(timeoutMs * MARGIN_RATIO, MAX_MARGIN_MS);
+    return new Promise((resolve, reject) => {
+      waiter.onTurn = (error) =>
+        error === undefined ? resolve() : reject(deadline.isAborted ? deadline.signal?.reason : error);
+      this.add(waiter, deadline.clock.now(), Infinity);
       this.wake();
-    }).then((error) => {
-      times?.addStep("turn", deadline.clock.now() - now);
-      if (error === undefined) return start();
-      throw deadline.isAborted ? deadline.signal?.reason : error;
     });
   }
 
@@ -66,7 +62,11 @@ export class StartGate extends Gate<Waiter> {
   }
 
   error(_: Waiter, kind: ErrorKind, reason: string): TikvError {
-    return new TikvError(kind, `Cannot start the transaction: ${reason}`);
+    const message = `Cannot start the transaction: ${reason}`;
+    const context = { operation: "transaction" };
+    return kind === "overloaded"
+      ? overloadedError(message, context)
+      : new TikvError(kind, message, { context });
   }
 
   protected describeOverload(): string {
@@ -101,7 +101,7 @@ const MAX_STARTING = 4_096;
 /** While the event loop lags, the round trip to PD is not what limits the rate. */
 const MAX_STARTING_WITH_LAG = 256;
 const MAX_PER_TURN = 128;
-/** About 25 MB. With fewer, a pause of a few seconds would reject transactions that have time to wait. */
+/** About 15 MB. With fewer, a pause of a few seconds would reject transactions that have time to wait. */
 const MAX_BACKLOG = 10_240;
 /** A transaction does not start with less than this part of its timeout. */
 const MARGIN_RATIO = 1 / 4;

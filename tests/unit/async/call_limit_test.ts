@@ -11,7 +11,7 @@ import { ManualClock } from "../../../src/testing/manual_clock.ts";
 /** Each round takes 100 ms. Returns how many of the last round's arrivals were admitted. */
 async function admittedPerRound(
   rounds: readonly { readonly arrivals: number; readonly successes: number; readonly timeouts: number }[],
-  { isBlocked }: { readonly isBlocked: boolean },
+  { isBlocked, backlog = [] }: { readonly isBlocked: boolean; readonly backlog?: unknown[] },
 ): Promise<number> {
   const base = new ManualClock();
   const clock: Clock = {
@@ -24,6 +24,7 @@ async function admittedPerRound(
     clock,
     lag: new LagMeter(clock),
     maxPendingCalls: 1e6,
+    backlog,
     onRejected: () => {},
   });
   for (let call = 0; call < 5_000; call++) limit.enter("raw.get");
@@ -31,7 +32,7 @@ async function admittedPerRound(
   for (const { arrivals, successes, timeouts } of rounds) {
     await base.advance(100);
     for (let call = 0; call < successes + timeouts; call++) {
-      limit.leave("raw.get", call < successes ? undefined : "timeout");
+      limit.leave(call < successes ? undefined : "timeout");
     }
     admitted = 0;
     for (let call = 0; call < arrivals; call++) {
@@ -56,6 +57,10 @@ const FAILING = Array.from({ length: 12 }, () => ({ arrivals: 1_000, successes: 
 test("with a saturated event loop and failing calls, few more calls start than succeed", async () => {
   const admitted = await admittedPerRound(FAILING, { isBlocked: true });
   assert.ok(admitted >= 100 && admitted <= 150, `${admitted}`);
+});
+
+test("a throttled client first starts the calls that wait for its event loop", async () => {
+  assert.equal(await admittedPerRound(FAILING, { isBlocked: true, backlog: [{}] }), 0);
 });
 
 test("neither saturation nor failures alone throttle calls", async () => {

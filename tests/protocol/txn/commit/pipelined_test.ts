@@ -550,7 +550,7 @@ test("[TXN-130] unsupported options and methods are rejected with an explanation
     await assert.rejects(fixture.run(fixture.txns.begin(options)), message);
   }
   await assert.rejects(
-    fixture.run(fixture.txns.run(() => {}, { pipelined: true, pessimisticAfter: 1 })),
+    async () => await fixture.run(fixture.txns.run(() => {}, { pipelined: true, pessimisticAfter: 1 })),
     /"pessimisticAfter"/,
   );
   const txn = await fixture.run(fixture.txns.begin({ pipelined: true }));

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+// Overload of the client's own event loop, on a virtual clock whose turns take time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Client, ClientOptions } from "../../../mod.ts";
+import type { Clock } from "../../../src/async/time/clock.ts";
+import { kindOf } from "../../../src/errors.ts";
+import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+
+function openWithTurns(
+  { clock: base, open }: VirtualCluster,
+  turnMs: number,
+  options: ClientOptions,
+): Promise<Client> {
+  const clock: Clock = {
+    now: () => base.now(),
+    wallNow: () => base.wallNow(),
+    timer: (ms, callback) => base.timer(ms, callback),
+    turn: (callback) => void base.timer(turnMs, callback),
+  };
+  return open({ ...options, environment: { clock, random: new SeededRandom(1) } });
+}
+
+const CALLS: Record<string, (client: Client) => Promise<unknown>> = {
+  "raw.get()": (client) => client.raw.get("key"),
+  "raw.put()": (client) => client.raw.put("key", "value"),
+  "raw.scan()": (client) => Array.fromAsync(client.raw.scan({ prefix: "key" })),
+  "transaction()": (client) => client.transaction((txn) => txn.get("key")),
+};
+
+for (const [name, call] of Object.entries(CALLS)) {
+  test(`a caller that retries a rejected ${name} at once lets the pending calls finish`, async () => {
+    await withVirtualCluster(async (fixture) => {
+      const client = await openWithTurns(fixture, 1, { maxPendingCalls: 1 });
+      await call(client);
+      const pending = call(client);
+      let rejections = 0;
+      while (rejections < 1_000 && await call(client).then(() => "", kindOf) === "overloaded") rejections++;
+      await pending;
+      assert.ok(rejections > 0 && rejections < 1_000, `${rejections} rejections`);
+    }, { storeCapacity: { serviceMs: 5, concurrency: 1 } });
+  });
+}
+
+test("a burst of transactions finishes although starting them takes longer than their timeout", {
+  timeout: 300_000,
+}, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await openWithTurns(fixture, 20, { timeoutMs: 1_000 });
+    const startedAt = fixture.clock.now();
+    await Promise.all(Array.from({ length: 12_000 }, () => client.transaction((txn) => txn.get("key"))));
+    assert.ok(fixture.clock.now() - startedAt > 1_000);
+  });
+});
+
+test("a rejection costs no stack trace, and leaves those of other errors alone", async () => {
+  await withVirtualCluster(async ({ open }) => {
+    const client = await open({ maxPendingCalls: 1 });
+    const pending = client.raw.get("other");
+    const error = await client.raw.get("key").catch((error) => error);
+    await pending;
+    assert.equal(kindOf(error), "overloaded");
+    assert.doesNotMatch(String(error.stack), /\n\s+at /);
+    assert.match(String(new Error("other").stack), /\n\s+at /);
+  });
+});
