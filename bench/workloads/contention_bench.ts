@@ -2,10 +2,11 @@
 // `client.transaction()` on hot keys, compared with hand-ordered locking and client-go:
 //
 //   deno run -A bench/workloads/contention_bench.ts [--pd HOST:PORT] [--only REGEX] [--callers 64] [--clients 1,8]
-//     [--calls 640] [--rounds 1] [--regions 2] [--trace]
+//     [--calls 640] [--rounds 1] [--warm-up 0] [--regions 2] [--trace]
 //
 // Without --pd it runs in virtual time, and without client-go. With --pd, the variants alternate within each
-// round, and each run leaves its data and a region split in the cluster.
+// round, in rotating order, and each run leaves its data and a region split in the cluster.
+// --warm-up N discards a first round, and the first N calls of every run except client-go's.
 // --only selects rows by "workload: variant".
 
 import assert from "node:assert/strict";
@@ -37,11 +38,13 @@ const { values: options } = parseArgs({
     clients: { type: "string", default: "1,8" },
     calls: { type: "string", default: "640" },
     rounds: { type: "string", default: "1" },
+    "warm-up": { type: "string", default: "0" },
     regions: { type: "string", default: "2" },
     trace: { type: "boolean", default: false },
   },
 });
 const { pd } = options;
+const warmUpCalls = Number(options["warm-up"]);
 const numbersOf = (list: string): number[] => list.split(",").map(Number);
 
 interface Row {
@@ -99,12 +102,15 @@ async function report(name: string, serial: (pick: Pick) => Call, all: readonly 
     measure: (size) => measure(serial, size),
   };
   const results = new Map([serialRow, ...selected].map((row) => [row, [] as Result[]]));
-  for (let seed = 1; seed <= Number(options.rounds); seed++) {
-    for (const [row, rounds] of results) {
+  for (let seed = warmUpCalls > 0 ? 0 : 1; seed <= Number(options.rounds); seed++) {
+    const [order, shift] = [[...results], seed % results.size];
+    for (const [row, rounds] of [...order.slice(shift), ...order.slice(0, shift)]) {
       const calls = row === serialRow
         ? Math.ceil(Number(options.calls) / 4)
         : Math.max(Number(options.calls), 3 * row.callers);
-      rounds.push(await row.measure({ ...row, calls, seed, regions: options.regions === "1" ? 1 : 2 }));
+      const regions = options.regions === "1" ? 1 : 2;
+      const result = await row.measure({ ...row, calls, warmUpCalls, seed, regions });
+      if (seed > 0) rounds.push(result);
     }
   }
   const rate = (row: Row | undefined): number => rateOf(merged(row && results.get(row)));
@@ -115,15 +121,26 @@ async function report(name: string, serial: (pick: Pick) => Call, all: readonly 
     const ordered = selected.find(({ variant, callers, clients }) =>
       variant === "hand-ordered" && callers === row.callers && clients === row.clients
     );
+    const baseline = ordered && results.get(ordered);
+    const error = standardErrorOf(
+      rounds.map((round, index) => rateOf(round) / rateOf(baseline?.[index] ?? merged())),
+    );
     const cells = [
       ...[name, row.variant, row.callers, row.clients],
-      ...[format(rate(row), 0), format(rate(row) / rate(serialRow), 2), format(rate(row) / rate(ordered), 2)],
+      ...[format(rate(row), 0), format(rate(row) / rate(serialRow), 2)],
+      format(rate(row) / rate(ordered), 2) + (error > 0 ? ` ± ${format(error, 2)}` : ""),
       ...[format(p99Of(result), 0), format(p99Of(result) / (1_000 * row.callers / rate(serialRow)), 1)],
       ...[failures, format(attempts / (commits + failures), 1), format(requests / commits, 1)],
     ];
     console.log(`| ${cells.join(" | ")} |`);
     if (options.trace && row !== serialRow) console.error(JSON.stringify(result.trace));
   }
+}
+
+function standardErrorOf(samples: readonly number[]): number {
+  const mean = samples.reduce((sum, sample) => sum + sample) / samples.length;
+  const squares = samples.reduce((sum, sample) => sum + (sample - mean) ** 2, 0);
+  return Math.sqrt(squares / (samples.length - 1) / samples.length);
 }
 
 function merged(rounds: readonly Result[] = []): Result {
@@ -164,10 +181,10 @@ async function measureGo(plan: (pick: Pick) => Plan, mode: string, size: Load): 
   return result;
 }
 
-async function newPrefix({ regions, calls }: Load): Promise<string> {
+async function newPrefix(size: Load): Promise<string> {
   assert.ok(admin !== undefined);
   const prefix = `bench-contention/${Date.now()}/`;
-  if (regions === 2) await admin.pd.splitRegions([prefix + SPLIT_KEY]);
-  await run.prepare(admin, prefix, calls);
+  if (size.regions === 2) await admin.pd.splitRegions([prefix + SPLIT_KEY]);
+  await run.prepare(admin, prefix, run.callCountOf(size));
   return prefix;
 }

@@ -11,6 +11,11 @@ import { type Call, CODECS, load, type Pick, SPLIT_KEY } from "./contention_work
 export interface Load {
   readonly callers: number;
   readonly calls: number;
+  /**
+   * The number of calls that finish before the measurement starts. If positive, the load also continues until
+   * the measurement ends, so that it covers only the steady state. @default 0
+   */
+  readonly warmUpCalls?: number;
   /** The callers are spread over this many clients. */
   readonly clients: number;
   readonly regions: 1 | 2;
@@ -56,6 +61,11 @@ export function pickOf(seed: number): Pick {
   return (limit) => random.int(limit);
 }
 
+/** The number of calls in a run, including those that are not measured. */
+export function callCountOf({ calls, callers, warmUpCalls = 0 }: Load): number {
+  return warmUpCalls === 0 ? calls : warmUpCalls + calls + callers;
+}
+
 /** Loads the initial data. */
 export async function prepare(client: Client, prefix: string, jobs: number): Promise<void> {
   await client.transaction((txn) => load(txn.sub(prefix, CODECS), jobs));
@@ -75,7 +85,7 @@ export async function runVirtual(next: (pick: Pick) => Call, size: Load): Promis
   await using cluster = await Playground.start({ environment, dataMode: "txn", splitKeys });
   const run = async (): Promise<Result> => {
     await using client = await connect(cluster);
-    await prepare(client, "", size.calls);
+    await prepare(client, "", callCountOf(size));
     cluster.faults.add({ method: STORE_METHODS }, fault.delay(size.requestMs ?? 2));
     const target = {
       connect: (options: ConnectOptions) => connect(cluster, options),
@@ -88,7 +98,7 @@ export async function runVirtual(next: (pick: Pick) => Call, size: Load): Promis
 
 /** Runs the calls, and throws unless the stored values reflect exactly those that committed. */
 export async function runOn(target: Target, next: (pick: Pick) => Call, size: Load): Promise<Result> {
-  const { now, prefix } = target;
+  const [{ now, prefix }, { warmUpCalls = 0 }] = [target, size];
   const totals = { commits: 0, failures: 0, attempts: 0, requests: 0 };
   const trace: Record<string, number> = {};
   let isMeasuring = false;
@@ -104,28 +114,33 @@ export async function runOn(target: Target, next: (pick: Pick) => Call, size: Lo
     // Also fills each client's region cache.
     let [expected = 0] = await Promise.all(clients.map((client) => totalOf(client, prefix)));
     const pick = pickOf(size.seed);
-    const calls = Array.from({ length: size.calls }, () => next(pick)).values();
+    const calls = Array.from({ length: callCountOf(size) }, () => next(pick)).values();
     const latenciesMs: number[] = [];
-    const startedAt = now();
-    isMeasuring = true;
+    let [startedAt, elapsedMs, finished] = [now(), 0, 0];
+    isMeasuring = warmUpCalls === 0;
     await Promise.all(Array.from({ length: size.callers }, async (_, caller) => {
       const client = clients[caller % clients.length] as Client;
       for (const { body, options, adds } of calls) {
         const calledAt = now();
+        let attempts = 0;
         try {
-          await client.transaction((txn) => (totals.attempts++, body(txn.sub(prefix, CODECS))), options);
-          totals.commits++;
+          await client.transaction((txn) => (attempts++, body(txn.sub(prefix, CODECS))), options);
+          if (isMeasuring) totals.commits++;
           expected += adds;
         } catch (error) {
           if (!TikvError.is(error)) throw error;
           totals.failures++;
           if (error.kind === "undetermined") expected = NaN;
         }
-        latenciesMs.push(now() - calledAt);
+        if (isMeasuring) {
+          totals.attempts += attempts;
+          latenciesMs.push(now() - calledAt);
+          elapsedMs = now() - startedAt;
+        }
+        if (++finished === warmUpCalls) startedAt = now();
+        isMeasuring = finished >= warmUpCalls && finished < warmUpCalls + size.calls;
       }
     }));
-    const elapsedMs = now() - startedAt;
-    isMeasuring = false;
     if (!Number.isNaN(expected)) assert.equal(await totalOf(clients[0] as Client, prefix), expected);
     return { ...totals, elapsedMs, latenciesMs, trace };
   } finally {
