@@ -91,6 +91,8 @@ export interface GcResult {
   readonly safePoint: Timestamp;
   /** Describes what blocked the safe point, such as a backup's GC barrier or the local clock. */
   readonly blocker: string | undefined;
+  /** Present if the blocker is the local clock. */
+  readonly isBlockedByClock?: true;
   /** The number of locks resolved. */
   readonly locks: number;
   /** The number of regions scanned; 0 if the safe point did not advance. */
@@ -130,7 +132,7 @@ export async function collectGarbage(
       // After a forward jump of PD's clock, recent history would look old.
       if (gcTarget.keepMs > 0 && leadMs > MAX_CLOCK_LEAD_MS) {
         nowMs -= leadMs;
-        clockBlocker = `${CLOCK_BLOCKER}, which is ${Math.round(leadMs / 1_000)} s behind PD's`;
+        clockBlocker = `the local clock, which is ${Math.round(leadMs / 1_000)} s behind PD's`;
         session.settings.observe({ type: "warning", message: `GC is limited by ${clockBlocker}` });
       }
       const keptTs = timestampOf(BigInt(Math.max(1, Math.floor(nowMs - gcTarget.keepMs))), 0n);
@@ -147,7 +149,7 @@ export async function collectGarbage(
     const limit = capAtKeyspaceBarriers(target, state.keyspaceId === undefined ? clusterState.states : []);
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
     const advanceScope = { ...scope, allowsStaleTarget: typeof gcTarget !== "bigint" || limit.ts < target };
-    const { now: safePoint, blocker = limit.blocker ?? clockBlocker } = await callPd((call) =>
+    const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
       calls.advanceTxnSafePoint(limit.ts, advanceScope, call)
     );
     let locks = 0, regions = 0;
@@ -187,7 +189,9 @@ export async function collectGarbage(
       await callPd((call) => calls.advanceGcSafePoint(safePoint, scope, call));
     }
     reportProgress("done");
-    return attachToJsonDeep({ safePoint, blocker, locks, regions });
+    const result = { safePoint, blocker, locks, regions };
+    if (blocker !== undefined || clockBlocker === undefined) return attachToJsonDeep(result);
+    return attachToJsonDeep({ ...result, blocker: clockBlocker, isBlockedByClock: true as const });
   });
 }
 
@@ -295,8 +299,6 @@ const UNIFIED_GC_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y
  */
 const MAX_EXPIRED_BARRIERS = 32;
 const MAX_CLOCK_LEAD_MS = 60_000;
-/** The start of `blocker` when PD's clock is too far ahead. */
-export const CLOCK_BLOCKER = "the local clock";
 const DELETE_CONCURRENCY = 16;
 
 const ACTION_TEXT = "collect garbage up to";

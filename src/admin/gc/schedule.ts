@@ -8,7 +8,7 @@ import { utf8Decode } from "../../bytes/utf8.ts";
 import { keyAfter, toRange } from "../../bytes/key_range.ts";
 import type { Pd } from "../../pd/client.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
-import { CLOCK_BLOCKER, type GcOptions, type GcResult, type GcRetention } from "./collect.ts";
+import type { GcOptions, GcResult, GcRetention } from "./collect.ts";
 
 export interface GcClient {
   readonly pd: Pd;
@@ -66,7 +66,7 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
       const result = await client.gc({ keepMs }, { waitMs, signal });
       delayMs = Math.max(0, everyMs - (clock.now() - startedAt)) + jitterMs;
       // `gc()` has already warned about the clock.
-      if (result.blocker !== undefined && !result.blocker.startsWith(CLOCK_BLOCKER)) {
+      if (result.blocker !== undefined && result.isBlockedByClock !== true) {
         const time = new Date(physicalMsOf(result.safePoint)).toISOString();
         schedule.warn(`Scheduled GC is blocked at ${time} by a GC barrier: ${result.blocker}`);
       }

@@ -421,7 +421,7 @@ test("gc({ keepMs }) keeps recent history after PD's clock jumps forward", () =>
   withCluster(async (client, cluster) => {
     const ts = await client.pd.timestamp();
     cluster.jumpTso(7_200_000);
-    const { safePoint, blocker } = await client.gc({ keepMs: 3_600_000 }, NO_WAIT);
-    assert.ok(safePoint < ts);
+    const { safePoint, blocker, isBlockedByClock } = await client.gc({ keepMs: 3_600_000 }, NO_WAIT);
+    assert.deepEqual([safePoint < ts, isBlockedByClock], [true, true]);
     assert.match(blocker ?? "", /local clock/);
   }));
