@@ -41,7 +41,7 @@ export interface Prediction extends ReadWriteSet {
  * append or pop does, or if it is contended or the written keys are new.
  */
 export function readWriteSetOf(
-  { buffer, reads, hooks }: TransactionData,
+  { buffer, reads }: TransactionData,
   { contention, prediction }: { contention: ClientContention; prediction: Prediction | undefined },
 ): ReadWriteSet {
   const pointReads = reads.snapshot.cachedKeys?.(MAX_READS) ?? [];
@@ -51,7 +51,7 @@ export function readWriteSetOf(
   const readKeys = new KeySet(pointReads);
   for (const { key, flags, write } of buffer.entries(ALL_KEYS, { lockOnly: true })) {
     const isLocked = hasFlag(flags, KEY_FLAG.locked);
-    if ((write.kind === "lock-only" && !isLocked) || hooks?.timedKeys?.has(key)) continue;
+    if (write.kind === "lock-only" && !isLocked) continue;
     keys.set(copyBytes(key), isLocked || readKeys.has(key) ? "update" : "write");
   }
   const writtenKeys = [...keys.keys()];
@@ -72,9 +72,7 @@ export function readWriteSetOf(
     if (writtenKeys.some((key) => contains(range, key))) keys.set(sentinelKeyOf(scan.range), "update");
     else keys.add(sentinelKeyOf(scan.range), "read");
   }
-  for (const { key } of readSet.keys) {
-    if (!hooks?.timedKeys?.has(key)) keys.set(key, (keys.get(key) ?? "read") === "read" ? "read" : "update");
-  }
+  for (const { key } of readSet.keys) keys.set(key, (keys.get(key) ?? "read") === "read" ? "read" : "update");
   // Ranges with different start keys have different sentinel keys, but can share rows.
   for (const { rows } of readSet.ranges) {
     if (keys.size + rows.count > MAX_READS) continue;

@@ -180,6 +180,7 @@ export class Reservation implements AttemptHooks {
     if (conflictKeys.size === 0) return;
     const { keys, sentinelKey, ...rest } = this.#accessed ?? readWriteSetOf(data, this.#options);
     for (const key of conflictKeys) keys.add(key, "update");
+    for (const key of this.timedKeys ?? []) for (const set of [keys, conflictKeys]) set.delete(key);
     const stableKeys = previous && new KeySet([...keys.keys()].filter((key) => previous.keys.has(key)));
     if (sentinelKey !== undefined) stableKeys?.add(sentinelKey);
     const wasAdmitted = this.#state.permit !== undefined && !this.#isRequeued;

@@ -182,3 +182,23 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
     assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("item"))), 1n);
   });
 }
+
+test("after a deadlock on rows that its callback locks with waitMs, a retry waits no longer for them", async () => {
+  await using fixture = await start();
+  const attempts: number[] = [];
+  const call = async (): Promise<unknown> => {
+    const holder = await fixture.client.begin(PESSIMISTIC);
+    await holder.lock(["job"]);
+    return await run(fixture.client, async (txn) => {
+      if (attempts.push(fixture.clock.now()) === 1) {
+        await txn.lock(["own"], { waitMs: 50 });
+        void holder.lock(["own"]).then(() => fixture.sleep(6_000)).then(() => holder.rollback());
+        await fixture.sleep(20);
+      }
+      return await txn.lock(["job"], { waitMs: 50 }).then(() => "locked");
+    }, PESSIMISTIC).catch((error) => error.kind);
+  };
+  const startedAt = fixture.clock.now();
+  assert.deepEqual([await fixture.run(call()), attempts.length], ["lock-wait-timeout", 2]);
+  assert.ok(fixture.clock.now() - startedAt < 1_000, `${fixture.clock.now() - startedAt} ms`);
+});
