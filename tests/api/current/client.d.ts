@@ -751,6 +751,7 @@ export interface GcProgress {
 export interface GcResult {
   readonly safePoint: Timestamp;
   readonly blocker: string | undefined;
+  readonly isBlockedByClock?: true;
   readonly locks: number;
   readonly regions: number;
 }
