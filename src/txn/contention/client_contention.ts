@@ -48,9 +48,8 @@ export class ClientContention {
   readonly stalledKeys: ContendedKeys;
   /** Admits one attempt per stalled key to wait for it in TiKV. */
   readonly stallQueue: KeyQueue;
-  /** A ring buffer with the startTs of the latest commit attempts. */
+  /** The startTs of the latest commit attempts. */
   readonly localTxns: bigint[] = [];
-  #localTxnCount = 0;
 
   constructor(clock: Clock) {
     this.clock = clock;
@@ -65,14 +64,14 @@ export class ClientContention {
   }
 
   addLocalTxn(startTs: bigint): void {
-    this.localTxns[this.#localTxnCount++ % MAX_LOCAL_TXNS] = startTs;
+    if (this.localTxns.push(startTs) === 2 * MAX_LOCAL_TXNS) this.localTxns.splice(0, MAX_LOCAL_TXNS);
   }
 }
 
 /** A set of keys on which a client has recently met other transactions. It is bounded in size and time. */
 export class ContendedKeys {
   readonly #clock: Clock;
-  readonly #marks = new KeyMap<{ remainingLocks: number; readonly expiresAt: number }>();
+  readonly #marks = new KeyMap<{ uncontendedLocks: number; busyUntil: number; expiresAt: number }>();
   #expiresAt = 0;
 
   constructor(clock: Clock) {
@@ -88,10 +87,17 @@ export class ContendedKeys {
     return (this.#marks.get(key)?.expiresAt ?? 0) > this.#clock.now();
   }
 
-  add(key: Uint8Array): void {
+  /** Whether the lock queue in which the client last waited for the key probably still exists. */
+  isBusy(key: Uint8Array): boolean {
+    const mark = this.#marks.get(key);
+    return mark?.uncontendedLocks === 0 && mark.busyUntil > this.#clock.now();
+  }
+
+  add(key: Uint8Array, waitedMs = 0): void {
     if (this.#marks.size >= MAX_KEYS) this.#marks.clear();
     this.#expiresAt = this.#clock.now() + MARK_TTL_MS;
-    this.#marks.set(key, { remainingLocks: MAX_UNCONTENDED_LOCKS, expiresAt: this.#expiresAt });
+    const busyUntil = this.#clock.now() + BUSY_MS_PER_WAITED_MS * waitedMs;
+    this.#marks.set(key, { uncontendedLocks: 0, busyUntil, expiresAt: this.#expiresAt });
   }
 
   delete(key: Uint8Array): void {
@@ -100,7 +106,7 @@ export class ContendedKeys {
 
   recordUncontendedLock(key: Uint8Array): void {
     const mark = this.#marks.get(key);
-    if (mark !== undefined && --mark.remainingLocks === 0) this.#marks.delete(key);
+    if (mark !== undefined && ++mark.uncontendedLocks === MAX_UNCONTENDED_LOCKS) this.#marks.delete(key);
   }
 }
 
@@ -286,9 +292,9 @@ function canOvertake(claim: QueuedClaim): boolean {
 
 /** Bounds starvation, and the number of waiters that are scanned when a permit is released. */
 const MAX_OVERTAKES = 16;
-/** The number of uncontended locks after which a key is removed. */
 const MAX_UNCONTENDED_LOCKS = 3;
 /** Exceeds one round of a long lock queue, since a client renews a mark only when it has the lock. */
 const MARK_TTL_MS = 10_000;
+const BUSY_MS_PER_WAITED_MS = 16;
 const MAX_KEYS = 4_096;
 const MAX_LOCAL_TXNS = 4_096;

@@ -39,14 +39,14 @@ export interface CommitFacts {
   /** Whether the commit would invalidate a queued attempt, and has nothing to lose by joining the queue. */
   readonly mustQueue: boolean;
   /** Whether an optimistic prewrite would meet the lock queue of other clients, which it cannot join. */
-  readonly isRemote: boolean;
+  readonly remote: "no" | "possibly" | "likely";
 }
 
-export function commitActionOf({ state, canRetry, canLock, mustQueue, isRemote }: CommitFacts): CommitAction {
+export function commitActionOf({ state, canRetry, canLock, mustQueue, remote }: CommitFacts): CommitAction {
   if (!canRetry) return "wait";
   if (state === "locked") return "fail-on-lock";
-  if (mustQueue) return "requeue";
-  return canLock && (state !== "unreserved" || isRemote) ? "fail-on-lock" : "wait";
+  if (mustQueue || (canLock && state === "unreserved" && remote === "likely")) return "requeue";
+  return canLock && (state !== "unreserved" || remote !== "no") ? "fail-on-lock" : "wait";
 }
 
 /** Whether a key is marked as contended after a conflict with another client. */

@@ -26,6 +26,7 @@ export const PRE_LOCK_TTL_MS = 3_000;
 export const MAX_BATCH_MS = 5_000;
 
 export interface PreLockOptions {
+  readonly operation: Operation;
   /** Locked one after the other, each in key order, waiting up to `waitMs` per key. */
   readonly groups: readonly Uint8Array[][];
   readonly waitMs: number;
@@ -36,27 +37,19 @@ export interface PreLockOptions {
 }
 
 /** Acquires the pre-locks, and moves the read timestamp past them. */
-export async function preLock(
-  data: TransactionData,
-  options: PreLockOptions,
-  operation: Operation,
-): Promise<void> {
-  const { txn, settings, locks, reads } = data;
-  const { groups, waitMs, stall, prediction, prediction: { pointReads } } = options;
+export async function preLock(data: TransactionData, options: PreLockOptions): Promise<void> {
+  const { txn, settings: { fairLocking: isFair }, locks, reads } = data;
+  const { operation, groups, waitMs, stall, prediction, prediction: { pointReads } } = options;
   const keys = new KeySet(groups.flat());
   // Request values only if they save all the point reads. Otherwise one BatchGet reads them.
   const returnsValues = pointReads.length > 0 && keys.size <= MAX_ORDERED_KEYS &&
     pointReads.every((key) => keys.has(key));
-  const base = {
-    ...PLAIN_LOCK,
-    returnsValues,
-    checksExistence: !returnsValues,
-    isFair: settings.fairLocking,
-  };
+  const base = { ...PLAIN_LOCK, returnsValues, checksExistence: !returnsValues, isFair };
   const lock = (batch: readonly Uint8Array[], waitMs: number): Promise<LockedKey[]> => {
     const targets = batch.map((key) => ({ key, shouldNotExist: false }));
     const deadline = waitMs === Infinity ? undefined : operation.deadline.within(MAX_BATCH_MS);
-    return locks.lock(targets, { ...base, waitMs, isPreLock: true }, operation.fork({ deadline }));
+    const recentTs = locks.forUpdateTs === 0n ? txn.startTs : undefined;
+    return locks.lock(targets, { ...base, waitMs, recentTs, isPreLock: true }, operation.fork({ deadline }));
   };
   if (options.hasPrivatePrimary) {
     // A key next to the others that no other transaction needs. As the primary, it is never released early.
@@ -68,21 +61,23 @@ export async function preLock(
   for (const group of groups.map((group) => group.toSorted(compareBytes))) {
     while (group.length > 0) locked.push(...await lock(group.splice(0, MAX_ORDERED_KEYS), waitMs));
   }
-  // A TSO request prolongs the hold on the keys, and is needed only to keep the snapshot of other keys recent.
+  // A TSO request prolongs the hold on the keys, and is needed only to keep the snapshot of other keys recent,
+  // or to move readTs past startTs, which makes the commit pessimistic.
   const hasOtherKeys = prediction.hasScan || !returnsValues || keys.size < prediction.keys.size;
-  const ts = hasOtherKeys ? await txn.session.oracle.timestamp(operation) : 0n;
+  const needsTs = hasOtherKeys || locks.forUpdateTs === txn.startTs;
+  const ts = needsTs ? await txn.session.oracle.timestamp(operation) : 0n;
   data.assertActive("lock keys");
   reads.setTs((ts > locks.forUpdateTs ? ts : locks.forUpdateTs) as Timestamp, locked, new KeySet(pointReads));
 }
 
 /** Keeps the pre-locks for the commit, whose prewrite then confirms their values, unless one was replaced. */
 export async function adoptPreLocks(data: TransactionData, operation: Operation): Promise<void> {
-  data.buffer.liftLimits();
-  data.locks.adoptPreLocks();
-  for (const { target, forUpdateTs, isCached } of data.reads.lockValues) {
-    const isReplaced = data.locks.heldLock(target.key)?.forUpdateTs !== forUpdateTs;
-    if (isCached && isReplaced) return await confirmLockValues(data, operation);
-  }
+  const { buffer, locks, reads } = data;
+  buffer.liftLimits();
+  locks.adoptPreLocks();
+  const cached = reads.lockValues.filter(({ isCached }) => isCached);
+  const isIntact = cached.every((lock) => locks.heldLock(lock.target.key)?.forUpdateTs === lock.forUpdateTs);
+  if (!isIntact) await confirmLockValues(data, operation);
 }
 
 /** Throws a write conflict if a lock response differs from the snapshot at readTs. */

@@ -164,12 +164,15 @@ export class Reservation implements AttemptHooks {
     const joinsRange = sentinelKey !== undefined && prediction?.keys.has(sentinelKey) !== true &&
       contention.isContended(sentinelKey);
     const key = joinsRange ? sentinelKey : claims.find((claim) => !prediction && queue.isQueued(claim))?.key;
-    const isRemote = !data.locksWrites && claims.some(({ key }) => remoteKeys.has(key));
+    const marked = data.locksWrites ? [] : claims.filter(({ key }) => remoteKeys.has(key));
+    const busyKey = marked.find(({ key, isWrite }) => canYield && isWrite && remoteKeys.isBusy(key))?.key;
+    const remote = busyKey !== undefined ? "likely" : marked.length > 0 ? "possibly" : "no";
     const mustQueue = canYield && writes.length > 0 && key !== undefined;
-    const action = commitActionOf({ state: this.#state.name, canRetry, canLock, mustQueue, isRemote });
-    if (action !== "requeue" || key === undefined) return action === "fail-on-lock";
+    const action = commitActionOf({ state: this.#state.name, canRetry, canLock, mustQueue, remote });
+    if (action !== "requeue") return action === "fail-on-lock";
     this.#isRequeued = true;
-    throw lockConflictError(txn, { key, lockVersion: 0n }, "other transactions are queued for it");
+    const lock = { key: key ?? busyKey as Uint8Array, lockVersion: 0n };
+    throw lockConflictError(txn, lock, "other transactions are queued for it");
   }
 
   /** After a conflict, predicts the keys of the retry, and marks those that other clients contend for. */
@@ -228,7 +231,8 @@ export class Reservation implements AttemptHooks {
 
   /** Moves to `locked`, or to `released` if a store is too slow to grant the locks. */
   async #lock(core: TransactionCore, prediction: Prediction, operation: Operation): Promise<void> {
-    const [{ txn, locks }, { contention: { stalledKeys }, hasPrivatePrimary }] = [core, this.#options];
+    const [{ txn, locks }, groups] = [core, this.#lockGroups];
+    const { contention: { stalledKeys }, hasPrivatePrimary } = this.#options;
     for (let stalls = 0; this.#state.name === "permitted"; stalls++) {
       const { permit, stalledKey: key } = this.#state;
       const waitMs = Math.min(LOCK_WAIT_MS * 2 ** stalls, MAX_WAIT_MS);
@@ -236,11 +240,7 @@ export class Reservation implements AttemptHooks {
       await this.#awaitPredecessors(operation);
       permit.renew(MAX_BATCH_MS);
       try {
-        await preLock(
-          core,
-          { groups: this.#lockGroups, prediction, hasPrivatePrimary, waitMs, stall },
-          operation,
-        );
+        await preLock(core, { groups, prediction, hasPrivatePrimary, waitMs, stall, operation });
         this.#state = { name: "locked", permit };
         permit.renew(prediction.leaseMs, () => this.release());
       } catch (error) {
@@ -260,10 +260,10 @@ export class Reservation implements AttemptHooks {
   }
 
   /** Records whether the pre-locks were needed, and chooses how the commit checks the other keys. */
-  #prepareLockedCommit({ locks, buffer }: TransactionData, keys: ReadWriteSet["keys"]): void {
+  #prepareLockedCommit({ txn, locks, buffer }: TransactionData, keys: ReadWriteSet["keys"]): void {
     const { contention: { remoteKeys }, prediction, hasPrivatePrimary } = this.#options;
     for (const key of this.#lockGroups.flat()) {
-      if (locks.isContended && keys.has(key)) remoteKeys.add(key);
+      if (locks.isContended && keys.has(key)) remoteKeys.add(key, this.#calledAt - txn.beganAt);
       else remoteKeys.recordUncontendedLock(key);
     }
     if (hasPrivatePrimary || prediction?.stableKeys !== undefined) return;

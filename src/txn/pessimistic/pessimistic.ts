@@ -341,21 +341,23 @@ export class PessimisticLocks {
     // After an orphaned lock is found, stop using no-wait batches. Single-key requests would pay a full
     // server-side wait per orphan, whereas a waiting batch can resolve a whole region's orphans together.
     const owners = { startTs: new Set<bigint>(), hasResolved: false };
-    let recentTs: bigint | undefined = await oracle.timestamp(operation);
+    let recentTs: bigint | undefined = options.recentTs ?? await oracle.timestamp(operation);
+    // A newer version fails a batch, but not a fair lock on one key, which therefore needs no new timestamp.
+    let isOutdated = false;
     const step = async (
       batch: readonly LockTarget[],
       onBlocked?: LockCallOptions["onBlocked"],
     ): Promise<LockedKey[]> => {
       const remainingMs = options.isPreLock === true ? options.waitMs : Math.max(1, waitUntil - this.#now());
       const waitMs = onBlocked === undefined ? remainingMs : 0;
+      if (isOutdated && batch.length > 1) recentTs = undefined;
       const locked = await this.#lockBatch(
         batch,
         { ...options, waitMs, onBlocked, owners, recentTs },
         operation,
       );
-      if (locked.length < batch.length || locked.some(({ conflictTs }) => conflictTs > 0n)) {
-        recentTs = undefined;
-      }
+      if (locked.length < batch.length) recentTs = undefined;
+      isOutdated ||= locked.some(({ conflictTs }) => conflictTs > 0n);
       for (const { target: { key }, conflictTs } of locked) {
         if (conflictTs > 0n) contendedLocks?.add(key);
         else contendedLocks?.recordUncontendedLock(key);

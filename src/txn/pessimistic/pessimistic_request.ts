@@ -46,8 +46,8 @@ export interface LockCallOptions {
   /** If set, a batch that encounters a lock or a newer version is skipped, and the key is reported here. */
   readonly onBlocked?: ((key: Uint8Array) => void) | undefined;
   /**
-   * The forUpdateTs to try first if `forUpdateTs` is unset. It is reused from an earlier request of the same
-   * call, which saves a TSO request.
+   * The forUpdateTs to try first if `forUpdateTs` is unset. It was fetched just before, for an earlier request
+   * or as the startTs, so reusing it saves a TSO request.
    */
   readonly recentTs?: bigint | undefined;
   /** Shared by all requests of a `lockInOrder()` call. */

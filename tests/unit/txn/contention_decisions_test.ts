@@ -46,11 +46,17 @@ for (
 for (
   const [state, flags, expected] of [
     ["unreserved", "canRetry canLock", "wait"],
-    ["unreserved", "canRetry canLock isRemote", "fail-on-lock"],
-    ["unreserved", "canRetry canLock isRemote mustQueue", "requeue"],
+    ["unreserved", "canRetry canLock possibly", "fail-on-lock"],
+    ["unreserved", "canRetry canLock possibly mustQueue", "requeue"],
     ["unreserved", "canRetry mustQueue", "requeue"],
-    ["unreserved", "canRetry isRemote", "wait"],
-    ["unreserved", "canLock isRemote mustQueue", "wait"],
+    ["unreserved", "canRetry possibly", "wait"],
+    ["unreserved", "canLock possibly mustQueue", "wait"],
+    ["unreserved", "canRetry canLock likely", "requeue"],
+    ["unreserved", "canRetry likely", "wait"],
+    ["unreserved", "canLock likely", "wait"],
+    ["permitted", "canRetry canLock likely", "fail-on-lock"],
+    ["locked", "canRetry canLock likely", "fail-on-lock"],
+    ["released", "canRetry canLock likely", "fail-on-lock"],
     ["permitted", "canRetry canLock", "fail-on-lock"],
     ["permitted", "canRetry canLock mustQueue", "requeue"],
     ["permitted", "canRetry", "wait"],
@@ -64,7 +70,8 @@ for (
   test(`the commit action of a ${state} attempt with ${flags} is ${expected}`, () => {
     const has = (flag: string): boolean => flags.includes(flag);
     const facts = { canRetry: has("canRetry"), canLock: has("canLock"), mustQueue: has("mustQueue") };
-    assert.equal(commitActionOf({ ...facts, state, isRemote: has("isRemote") }), expected);
+    const remote = has("likely") ? "likely" : has("possibly") ? "possibly" : "no";
+    assert.equal(commitActionOf({ ...facts, state, remote }), expected);
   });
 }
 

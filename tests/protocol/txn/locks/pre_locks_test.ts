@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Counters } from "../../../../bench/workloads/contention_workloads.ts";
+import { CODECS, type Counters } from "../../../../bench/workloads/contention_workloads.ts";
 import type { Client, TransactionOptions } from "../../../../mod.ts";
 import type { ClientFixture } from "../client_fixture.ts";
 import { run, slowestDuring, start } from "./retry_fixture.ts";
@@ -202,3 +202,33 @@ test("after a deadlock on rows that its callback locks with waitMs, a retry wait
   assert.deepEqual([await fixture.run(call()), attempts.length], ["lock-wait-timeout", 2]);
   assert.ok(fixture.clock.now() - startedAt < 1_000, `${fixture.clock.now() - startedAt} ms`);
 });
+
+for (
+  const [pauseMs, expected] of [
+    [0, ["KvGet KvPessimisticLock KvPrewrite", "KvGet KvPrewrite"]],
+    [1_000, ["KvGet KvPrewrite", "KvGet KvPrewrite"]],
+  ] as const
+) {
+  test(`${pauseMs} ms after a wait for another client's lock, the next calls send ${expected}`, async () => {
+    await using fixture = await start();
+    const other = await fixture.open();
+    const first = async (): Promise<void> => {
+      const holder = await other.begin(PESSIMISTIC);
+      await holder.sub("", CODECS).increment("count");
+      void fixture.sleep(40).then(() => holder.commit());
+    };
+    let attempts = 0;
+    await fixture.run(run(fixture.client, async (txn) => {
+      await addOne(txn);
+      if (++attempts === 1) await run(other, addOne).then(first);
+    }));
+    await fixture.run(fixture.sleep(pauseMs));
+    for (const methods of expected) {
+      fixture.calls.length = 0;
+      await fixture.run(run(fixture.client, addOne));
+      const sent = fixture.calls.map(({ method }) => method).filter((method) => method.startsWith("Kv"));
+      assert.equal(sent.join(" "), methods);
+    }
+    assert.equal(await fixture.run(run(other, (txn) => txn.get("count"))), 5n);
+  });
+}
