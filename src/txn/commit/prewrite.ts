@@ -424,9 +424,7 @@ function prewriteBody(state: CommitState, batch: PrewriteBatch, hasPrimary: bool
     primaryLock: primary,
     startVersion: txn.startTs,
     lockTtl: prewriteTtl(state),
-    ...(isPessimistic
-      ? { pessimisticActions: mutations.map(({ check }) => PESSIMISTIC_ACTIONS[check]) }
-      : {}),
+    pessimisticActions: isPessimistic ? mutations.map(({ check }) => PESSIMISTIC_ACTIONS[check]) : undefined,
     txnSize: batch.txnSize,
     forUpdateTs: isPessimistic ? state.forUpdateTs : 0n,
     minCommitTs: options.validate === undefined ? state.minCommitTs : 0n,

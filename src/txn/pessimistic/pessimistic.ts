@@ -425,9 +425,9 @@ export class PessimisticLocks {
     // From here a request may be in flight, even after the call ends.
     for (const { key } of targets) this.#undetermined.add(key);
     const call: LockCall = {
+      ...options,
       txn: this.#txn,
       primary,
-      ...options,
       forUpdateTs,
       isFirstLock,
       allowsConflict: options.isFair && targets.length === 1 && !options.isShared,
