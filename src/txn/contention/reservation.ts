@@ -101,14 +101,15 @@ export class Reservation implements AttemptHooks {
     return this.#state.permit?.predecessors.flatMap((txn) => txn.commitTs <= readTs ? txn.startTs : []);
   }
 
-  /** Acquires the pre-locks, and prefetches the previous attempt's point reads. */
+  /** Acquires the pre-locks, and prefetches the previous attempt's point reads unless its keys vary. */
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const { prediction } = this.#options;
     if (prediction === undefined) return;
     this.#core = core;
     if (this.hasPreLocks) await core.runLocking(operation, () => this.#lock(core, prediction, operation));
-    const { pointReads } = prediction;
-    if (pointReads.length > 1) await core.reads.snapshot.batchGet(pointReads, operation);
+    const { pointReads, keys, stableKeys = keys } = prediction;
+    if (pointReads.length < 2 || stableKeys.size < keys.size) return;
+    await core.reads.snapshot.batchGet(pointReads, operation);
   }
 
   /** Runs the callback, so that the transactions it starts can find this reservation. */
@@ -119,10 +120,9 @@ export class Reservation implements AttemptHooks {
 
   /** Gives up the permit and the pre-locks, unless the commit has begun and depends on them. */
   release({ isWaiting = false } = {}): void {
-    const { permit } = this.#state;
-    if (permit === undefined || (this.#core?.state.name !== "active" && !isWaiting)) return;
+    if (this.#state.permit === undefined || (this.#core?.state.name !== "active" && !isWaiting)) return;
     this.#core?.locks.releasePreLocks({ keepsPrimary: this.#options.hasPrivatePrimary });
-    permit.release();
+    this.#state.permit.release();
     this.#state = { name: "released" };
   }
 
