@@ -5,6 +5,7 @@
 // Node keeps listeners in a linked list, and a removed one still points to its successor. With a listener per
 // call, one dead listener in the old generation would retain all later calls until the next full GC.
 
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { Canceler } from "./canceler.ts";
 import { type QueueEntry, WaitQueue } from "./wait_queue.ts";
 
@@ -69,6 +70,7 @@ export function onListenerDone(signal: AbortSignal): void {
 /** Runs the callback when the signal aborts. Returns a function that unregisters it. */
 export function onAborted(signal: AbortSignal, callback: () => void): () => void {
   const listener = {
+    ...NO_PRETENURE,
     isDone: false,
     onAbort(): void {
       listener.isDone = true;

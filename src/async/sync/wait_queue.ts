@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { nonPretenuredArray } from "../../bytes/pretenure.ts";
+
 export interface QueueEntry {
   /** Set when the wait has completed, timed out or been canceled. */
   readonly isDone: boolean;
@@ -14,7 +16,7 @@ export interface QueueEntry {
  */
 export class WaitQueue<Waiter extends QueueEntry> {
   /** The slots before `#head` are empty. */
-  #waiters: (Waiter | undefined)[] = [];
+  #waiters: (Waiter | undefined)[] = nonPretenuredArray();
   #head = 0;
   #size = 0;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import type { Clock, Timer } from "./clock.ts";
 import { onAborted } from "../sync/abort.ts";
 import type { Deadline } from "./deadline.ts";
@@ -87,7 +88,7 @@ export class SharedDeadlines {
       stop();
       callback(reason);
     };
-    const waiter: DeadlineWaiter = { deadline, fail, isDone: false, heapIndex: -1 };
+    const waiter: DeadlineWaiter = { ...NO_PRETENURE, deadline, fail, isDone: false, heapIndex: -1 };
     const stopListening = signal && onAborted(signal, () => fail(signal.reason));
     this.#waiters.add(waiter, deadline.at);
     this.#deadlineTimer.arm(deadline.at);

@@ -195,9 +195,8 @@ function toCommitterOptions(
   const { txn, settings, locks, reads, locksWrites } = data;
   const { isCausal, acceptsCommitTs, checkSchema, noWait, abortOnLockWait, assertionLevel } = settings;
   return {
-    ...NO_PRETENURE,
-    txn,
     ...plan,
+    txn,
     isPessimistic: locksWrites,
     forUpdateTs: locksWrites ? locks.forUpdateTs : 0n,
     readTs: reads.ts,
