@@ -26,14 +26,14 @@ func main() {
 	case "contention":
 		contention()
 	case "overload":
-		overload(os.Args[len(os.Args)-1])
+		overload(os.Args[len(os.Args)-2], os.Args[len(os.Args)-1])
 	default:
 		usage()
 	}
 }
 
 func usage() {
-	fmt.Fprintln(os.Stderr, "usage: bench serve [--address host:port]\n       bench load --pd host:port [--operation get] [--callers 256] [--seconds 2]\n       bench buffer --pd host:port [--keys 1000000] [--rounds 3]\n       bench contention < job.json\n       bench overload host:port < jobs.json")
+	fmt.Fprintln(os.Stderr, "usage: bench serve [--address host:port]\n       bench load --pd host:port [--operation get] [--callers 256] [--seconds 2]\n       bench buffer --pd host:port [--keys 1000000] [--rounds 3]\n       bench contention < job.json\n       bench overload workload host:port < jobs.json")
 	os.Exit(2)
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/pingcap/log"
 	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/kv"
+	"github.com/tikv/client-go/v2/rawkv"
 	"github.com/tikv/client-go/v2/tikv"
 	"github.com/tikv/client-go/v2/txnkv"
 	"go.uber.org/zap"
@@ -26,7 +28,6 @@ const (
 )
 
 type overloadJob struct {
-	Workload  string
 	TimeoutMs float64
 	Callers   int
 	Phases    []struct{ Rate, Ms float64 }
@@ -36,32 +37,58 @@ type sample struct {
 	DueMs   float64 `json:"dueMs"`
 	EndMs   float64 `json:"endMs"`
 	Outcome string  `json:"outcome"`
+	Count   int     `json:"count"`
 }
 
+type rssSample struct {
+	AtMs float64 `json:"atMs"`
+	Mb   float64 `json:"mb"`
+}
+
+// An overloadCall accesses keys that are derived from its turn.
+type overloadCall func(ctx context.Context, turn int64) error
+
 // overload runs one job for each line of the standard input, as bench/overload/client.ts does.
-func overload(pd string) {
+func overload(workload, pd string) {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{Level: zap.NewAtomicLevel()})
-	client, err := txnkv.NewClient([]string{pd})
-	check(err)
-	runID := time.Now().UnixMilli()
+	call := connectOverload(workload, pd)
 	var turn atomic.Int64
 	for jobs := json.NewDecoder(os.Stdin); jobs.More(); {
 		var job overloadJob
 		check(jobs.Decode(&job))
-		stop, peak := make(chan struct{}), make(chan float64)
-		go func() { peak <- peakRssMb(stop) }()
-		samples := job.run(func(ctx context.Context) error { return job.call(ctx, client, runID, turn.Add(1)) })
+		stop, rss := make(chan struct{}), make(chan []rssSample)
+		go func() { rss <- sampleRss(stop) }()
+		samples := job.run(func(ctx context.Context) error { return call(ctx, turn.Add(1)) })
 		close(stop)
-		check(json.NewEncoder(os.Stdout).Encode(map[string]any{"samples": samples, "peakRssMb": <-peak}))
+		check(json.NewEncoder(os.Stdout).Encode(map[string]any{"samples": samples, "rss": <-rss}))
 	}
 }
 
-func peakRssMb(stop <-chan struct{}) float64 {
-	for peak := 0.0; ; {
-		peak = max(peak, rssMb())
+func connectOverload(workload, pd string) overloadCall {
+	runID := time.Now().UnixMilli()
+	if !strings.HasPrefix(workload, "raw") {
+		client, err := txnkv.NewClient([]string{pd})
+		check(err)
+		return func(ctx context.Context, turn int64) error { return transact(ctx, client, workload, runID, turn) }
+	}
+	client, err := rawkv.NewClientWithOpts(context.Background(), []string{pd})
+	check(err)
+	return func(ctx context.Context, turn int64) error {
+		key := fmt.Appendf(nil, "%s%d/%d/%d", overloadPrefix, turn%overloadRegions, runID, turn)
+		if workload == "raw-put" {
+			return client.Put(ctx, key, value)
+		}
+		_, err := client.Get(ctx, key)
+		return err
+	}
+}
+
+func sampleRss(stop <-chan struct{}) (samples []rssSample) {
+	for started := time.Now(); ; {
+		samples = append(samples, rssSample{time.Since(started).Seconds() * 1e3, rssMb()})
 		select {
 		case <-stop:
-			return peak
+			return samples
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
@@ -83,7 +110,7 @@ func (job *overloadJob) run(call func(context.Context) error) []sample {
 		}
 		mutex.Lock()
 		defer mutex.Unlock()
-		samples = append(samples, sample{dueMs, elapsedMs(), outcome})
+		samples = append(samples, sample{dueMs, elapsedMs(), outcome, 1})
 	}
 	var calls sync.WaitGroup
 	for range job.Callers {
@@ -107,13 +134,13 @@ func (job *overloadJob) run(call func(context.Context) error) []sample {
 	return samples
 }
 
-func (job *overloadJob) call(ctx context.Context, client *txnkv.Client, runID, turn int64) error {
+func transact(ctx context.Context, client *txnkv.Client, workload string, runID, turn int64) error {
 	ts, err := client.GetTimestamp(ctx)
 	if err != nil {
 		return err
 	}
 	region := fmt.Sprint(overloadPrefix, turn%overloadRegions)
-	switch job.Workload {
+	switch workload {
 	case "get":
 		_, err := client.GetSnapshot(ts).Get(ctx, fmt.Appendf(nil, "%s/row/%d", region, turn%scanRows))
 		return err
@@ -135,7 +162,7 @@ func (job *overloadJob) call(ctx context.Context, client *txnkv.Client, runID, t
 	}()
 	key := func(name string) []byte { return fmt.Appendf(nil, "%s/%d/%d/%s", region, runID, turn, name) }
 	txnPaths["1pc"](txn)
-	if job.Workload == "pessimistic" {
+	if workload == "pessimistic" {
 		txn.SetPessimistic(true)
 		for _, name := range []string{"a", "b"} {
 			forUpdateTS, err := client.GetTimestamp(ctx)

@@ -10,12 +10,22 @@ export interface Phase {
   readonly ms: number;
 }
 
-/** One call. The times count from the start of the load, and `outcome` is `"ok"` or an error kind. */
+/** Calls that began and ended alike. The times count from the start of the load. */
 export interface Sample {
   readonly dueMs: number;
   readonly endMs: number;
+  /** `"ok"` or an error kind. */
   readonly outcome: string;
+  readonly count: number;
 }
+
+/** Adds up the calls of the samples that match. */
+export function countCalls(samples: readonly Sample[], matches: (sample: Sample) => boolean): number {
+  return samples.reduce((sum, sample) => matches(sample) ? sum + sample.count : sum, 0);
+}
+
+/** Calls within this time share a sample. A million samples would add to the memory that is measured. */
+const RESOLUTION_MS = 10;
 
 /** Runs the phases in order, and resolves when every call has finished. */
 export async function offerLoad(
@@ -25,12 +35,20 @@ export async function offerLoad(
   const startedAt = clock.now();
   const elapsedMs = (): number => clock.now() - startedAt;
   const samples: Sample[] = [];
+  const latest = new Map<string, Sample & { count: number }>();
+  const step = (ms: number): number => ms - ms % RESOLUTION_MS;
   const finished = Promise.withResolvers<void>();
   let pending = 1;
   const leave = (): void => void (--pending === 0 && finished.resolve());
   const start = (dueMs: number): void => {
     const record = (outcome: string): void => {
-      samples.push({ dueMs, endMs: elapsedMs(), outcome });
+      const sample = { dueMs: step(dueMs), endMs: step(elapsedMs()), outcome, count: 1 };
+      const last = latest.get(outcome);
+      if (last?.dueMs === sample.dueMs && last.endMs === sample.endMs) last.count++;
+      else {
+        latest.set(outcome, sample);
+        samples.push(sample);
+      }
       leave();
     };
     pending++;
@@ -70,15 +88,15 @@ export function summarize(
   { overloadMs, totalMs }: { readonly overloadMs: number; readonly totalMs: number },
 ): OverloadSummary {
   let [successes, undetermined, lastFailureMs] = [0, 0, overloadMs];
-  for (const { dueMs, endMs, outcome } of samples) {
+  for (const { dueMs, endMs, outcome, count } of samples) {
     if (outcome !== "ok") lastFailureMs = Math.max(lastFailureMs, dueMs);
-    else if (endMs >= overloadMs / 2 && endMs < overloadMs) successes++;
-    if (outcome === "undetermined") undetermined++;
+    else if (endMs >= overloadMs / 2 && endMs < overloadMs) successes += count;
+    if (outcome === "undetermined") undetermined += count;
   }
   const isDown = totalMs > overloadMs && lastFailureMs >= totalMs - 250;
   return {
     goodput: successes / (overloadMs / 2_000),
-    undetermined: undetermined / samples.length,
+    undetermined: undetermined / countCalls(samples, () => true),
     recoveryMs: isDown ? Infinity : lastFailureMs - overloadMs,
   };
 }

@@ -15,20 +15,21 @@ import { poll } from "../../tools/cluster/poll.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 import { ROOT, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { BenchProcess } from "../harness/process.ts";
-import { type Job, type JobResult, PREFIX, REGIONS, SCAN_ROWS, VALUE, WORKLOADS } from "./job.ts";
-import { summarize } from "./open_loop.ts";
+import { dataModeOf, type Job, type JobResult, PREFIX, REGIONS, SCAN_ROWS, VALUE, WORKLOADS } from "./job.ts";
+import { countCalls, summarize } from "./open_loop.ts";
 import { plot, type Point } from "./plot.ts";
 
 const HELP = `Usage: deno run -A bench/overload/overload_bench.ts [OPTIONS]
 
 Measures each client's capacity with 64 callers in a closed loop. Then offers multiples of it in an open loop,
-each followed by half of the capacity. Starts its own clusters, as \`deno task cluster\` does.
+each followed by half of the capacity. Goodput is relative to the mean of the capacity before and after.
+Starts its own clusters, as \`deno task cluster\` does.
 
   --stores 1,3                 one cluster for each number
   --playground                 uses an emulated cluster instead of TiKV
   --clients deno,bun,node,go
   --against FOLDER             also measures another checkout, in each runtime
-  --workload optimistic        or pessimistic, get, scan
+  --workload optimistic        or pessimistic, get, scan, raw-get, raw-put
   --loads 0.7,1.5,2,4,10       multiples of the capacity
   --seconds 6                  the duration of each load
   --recovery-seconds 3         the duration of the lower load after an overload
@@ -58,10 +59,12 @@ if (options.help) {
 
 const RUNTIME_NAMES = { deno: "Deno", bun: "Bun", node: "Node" } as const;
 const CALLERS = 64;
+const MAX_PROBE_MS = 1_500;
 /** Short closed-loop runs for which a client may stay below its capacity before the next load starts anyway. */
 const MAX_SETTLE_ROUNDS = 10;
 
 const workload = oneOf("workload", options.workload, WORKLOADS);
+const dataMode = dataModeOf(workload);
 const loads = positiveNumbers("loads");
 const [overloadMs = 0, recoveryMs = 0] = [
   ...positiveNumbers("seconds"),
@@ -74,13 +77,13 @@ const subjects = (await Promise.all(options.clients.split(",").map(subjectsOf)))
 
 const points: Point[] = [];
 const columns =
-  "stores, client, capacity/s, offered, started, goodput, undetermined, recovery s, peak RSS MB, errors";
-console.log(`| ${columns.replaceAll(", ", " | ")} |\n|${" --- |".repeat(10)}`);
+  "stores, client, capacity/s, offered, started, goodput, undetermined, recovery s, RSS MB, peak RSS MB, errors";
+console.log(`| ${columns.replaceAll(", ", " | ")} |\n|${" --- |".repeat(11)}`);
 for (const stores of storeCounts) {
   await using cluster = await startCluster(stores);
   await prepare(cluster.pd);
   for (const { name, program, args } of subjects) {
-    const client = new BenchProcess(name, program, [...args, cluster.pd], { isPinned: false });
+    const client = new BenchProcess(name, program, [...args, workload, cluster.pd], { isPinned: false });
     try {
       await measure(client, stores);
     } finally {
@@ -99,7 +102,7 @@ if (options.plot !== undefined) {
 async function measure(client: BenchProcess, stores: number): Promise<void> {
   const run = (job: Pick<Job, "callers" | "phases">): Promise<JobResult> =>
     client.request(
-      JSON.stringify({ workload, timeoutMs, ...job }),
+      JSON.stringify({ timeoutMs, ...job }),
       2 * (overloadMs + recoveryMs + timeoutMs) + 60_000,
     );
   const closedLoopRate = async (ms: number): Promise<number> => {
@@ -107,45 +110,61 @@ async function measure(client: BenchProcess, stores: number): Promise<void> {
     const endMs = samples.reduce((max, sample) => Math.max(max, sample.endMs), ms);
     return samples.filter(({ outcome }) => outcome === "ok").length / (endMs / 1_000);
   };
-  await closedLoopRate(overloadMs / 2);
-  const capacity = await closedLoopRate(overloadMs / 2);
-  if (capacity === 0) throw new Error(`Cannot measure ${client.name}: no call succeeded`);
+  const probeMs = Math.min(overloadMs / 2, MAX_PROBE_MS);
+  await closedLoopRate(2 * probeMs);
+  let after = await closedLoopRate(probeMs);
+  if (after === 0) throw new Error(`Cannot measure ${client.name}: no call succeeded`);
   for (const offered of loads) {
+    const capacity = after;
     const phases = [{ rate: offered * capacity, ms: overloadMs }];
     if (offered >= 1) phases.push({ rate: capacity / 2, ms: recoveryMs });
-    const { samples, peakRssMb } = await run({ callers: 0, phases });
+    const { samples, rss } = await run({ callers: 0, phases });
     const summary = summarize(samples, { overloadMs, totalMs: overloadMs + (offered >= 1 ? recoveryMs : 0) });
-    const goodput = summary.goodput / capacity;
+    // Let the stores finish abandoned work, so that it does not count against the next load.
+    for (let round = 0; summary.recoveryMs === Infinity && round < MAX_SETTLE_ROUNDS; round++) {
+      if (await closedLoopRate(overloadMs / 6) > 0.7 * capacity) break;
+    }
+    // The speed of a shared machine varies, and that of a store with its data.
+    after = await closedLoopRate(probeMs) || capacity;
+    const goodput = summary.goodput / ((capacity + after) / 2);
     points.push({
       cluster: stores === 1 ? "1 store" : `${stores} stores`,
       client: client.name,
       offered,
       goodput,
     });
-    const started = samples.filter(({ dueMs }) => dueMs < overloadMs).length / (overloadMs / 1_000) /
+    const started = countCalls(samples, ({ dueMs }) => dueMs < overloadMs) / (overloadMs / 1_000) /
       capacity;
     const errors = Map.groupBy(samples.filter(({ outcome }) => outcome !== "ok"), ({ outcome }) => outcome);
     const cells = [
-      ...[stores, client.name, capacity.toFixed(0), offered, started.toFixed(1), goodput.toFixed(2)],
+      ...[
+        stores,
+        client.name,
+        `${capacity.toFixed(0)}, ${after.toFixed(0)}`,
+        offered,
+        started.toFixed(1),
+        goodput.toFixed(2),
+      ],
       `${(100 * summary.undetermined).toFixed(2)}%`,
       summary.recoveryMs === Infinity
         ? `over ${recoveryMs / 1_000}`
         : (summary.recoveryMs / 1_000).toFixed(1),
-      peakRssMb.toFixed(0),
-      Array.from(errors, ([kind, { length }]) => `${length} ${kind}`).join(", "),
+      largest(rss.filter(({ atMs }) => atMs >= overloadMs / 2 && atMs < overloadMs)),
+      largest(rss),
+      Array.from(errors, ([kind, group]) => `${countCalls(group, () => true)} ${kind}`).join(", "),
     ];
     console.log(`| ${cells.join(" | ")} |`);
-    // Let the stores finish abandoned work, so that it does not count against the next load.
-    for (let round = 0; summary.recoveryMs === Infinity && round < MAX_SETTLE_ROUNDS; round++) {
-      if (await closedLoopRate(overloadMs / 6) > 0.7 * capacity) break;
-    }
   }
+}
+
+function largest(rss: JobResult["rss"]): string {
+  return Math.max(0, ...rss.map(({ mb }) => mb)).toFixed(0);
 }
 
 interface Subject {
   readonly name: string;
   readonly program: string;
-  /** PD's address is appended. */
+  /** The workload and PD's address are appended. */
   readonly args: readonly string[];
 }
 
@@ -166,7 +185,7 @@ async function subjectsOf(name: string): Promise<Subject[]> {
 async function startCluster(stores: number): Promise<AsyncDisposable & { readonly pd: string }> {
   if (options.playground) {
     const storeCapacity = { serviceMs: 10, concurrency: 4 };
-    const playground = await Playground.start({ stores, storeCapacity, dataMode: "txn", ports: {} });
+    const playground = await Playground.start({ stores, storeCapacity, dataMode, ports: {} });
     return { pd: playground.pdAddresses.join(), [Symbol.asyncDispose]: () => playground.close() };
   }
   const binaries = await tikvBinaries("nightly");
@@ -177,14 +196,16 @@ async function startCluster(stores: number): Promise<AsyncDisposable & { readonl
 
 /** Creates the regions and their rows, and spreads the leaders over the stores. */
 async function prepare(pd: string): Promise<void> {
-  await using client = await connect(pd, { dataMode: "txn" });
+  await using client = await connect(pd, { dataMode });
   const starts = Array.from({ length: REGIONS }, (_, index) => `${PREFIX}${index}`);
   await client.pd.splitRegions(starts);
   const stores = await client.pd.stores();
   for (const [index, start] of starts.entries()) {
-    await client.transaction(async (txn) => {
-      for (let row = 0; row < SCAN_ROWS; row++) await txn.put(`${start}/row/${row}`, VALUE);
-    });
+    if (dataMode === "txn") {
+      await client.transaction((txn) => {
+        for (let row = 0; row < SCAN_ROWS; row++) txn.put(`${start}/row/${row}`, VALUE);
+      });
+    }
     const storeId = stores[index % stores.length]?.id;
     await poll(`store ${storeId} leads ${start}`, async () => {
       const region = await client.pd.region(start);
