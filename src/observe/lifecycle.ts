@@ -59,7 +59,11 @@ export function runOperation<T>(
   work: (operation: Operation) => Promise<T>,
 ): Promise<T> {
   // Not async, so that `start` does not outlive an `await`: V8 would pretenure the caller's literal.
-  return run(client, new PublicCall(client, start), work);
+  const call = new PublicCall(client, start);
+  const refusal = call.refuse();
+  if (refusal === undefined) return run(client, call, work);
+  call.emit();
+  return refusal;
 }
 
 async function run<T>(
@@ -133,6 +137,13 @@ export class PublicCall {
     if (slowCallMs !== Infinity) this.#times = new LatencyBreakdown(client.times);
   }
 
+  /** Must precede `enter()`; see {@linkcode refuse}. */
+  refuse(): Promise<never> | undefined {
+    const refusal = refuse(this.#client, this.#name);
+    if (refusal !== undefined) this.#error = "overloaded";
+    return refusal;
+  }
+
   /** Counts the call as in flight. Throws if the client is closing. */
   enter(): void {
     enter(this.#client, this.#name);
@@ -169,9 +180,9 @@ export class PublicCall {
     return failure;
   }
 
-  /** Must be awaited after `fail()`; see `CallLimit.delayFailure()`. */
+  /** Must be awaited after `fail()`. */
   delayFailure(): Promise<void> | undefined {
-    return this.#client.running?.limit?.delayFailure(this.#error);
+    return delayFailure(this.#client, this.#error);
   }
 
   leave(): void {
@@ -199,6 +210,22 @@ export class PublicCall {
   }
 }
 
+/** Must precede the admission of a call. If the client is overloaded, returns the call's result. */
+export function refuse(client: CallEnvironment, name: string): Promise<never> | undefined {
+  const { running } = client;
+  const limit = isNested(client) || (running?.isClosed && !client.isAdmitted) ? undefined : running?.limit;
+  const error = limit?.check(name);
+  return error && limit?.rejections.reject(error);
+}
+
+/** Delays an `overloaded` error; see `Rejections.nextTurn()`. */
+export function delayFailure(
+  { running }: CallEnvironment,
+  error: ErrorKind | "other" | undefined,
+): Promise<void> | undefined {
+  return error === "overloaded" ? running?.limit?.rejections.nextTurn() : undefined;
+}
+
 /** Counts a call as in flight until `leave()`. Returns a promise if the burst limiter delays it. */
 export function admit(client: CallEnvironment, name: string): Promise<void> | undefined {
   enter(client, name);
@@ -209,7 +236,7 @@ function enter(client: CallEnvironment, name: string): void {
   const { running, isAdmitted } = client;
   if (isAdmitted === true) running?.assertInScope();
   else running?.assertOpen(name);
-  if (!isNested(client)) running?.limit?.enter(name);
+  if (!isNested(client)) running?.limit?.enter();
   running?.enter();
 }
 

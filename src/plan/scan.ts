@@ -89,6 +89,7 @@ export function createNestedScanContext({ routing, settings }: Session, operatio
 export function nestedPageCall(operation: Operation): PageCall {
   const noop = (): undefined => {};
   return {
+    refuse: noop,
     enter: noop,
     begin: () => operation,
     span: noop,
@@ -186,6 +187,8 @@ class PageReader<E extends PageEntry> implements Pages<E> {
       try {
         // Create the operation before admission, so that an admission error includes the operation's context.
         const operation = call.begin();
+        const refusal = call.refuse();
+        if (refusal !== undefined) await refusal;
         call.enter();
         const runInSpan = call.span();
         const read = (): Promise<readonly E[]> => this.#read(remainingRange, operation);

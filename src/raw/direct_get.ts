@@ -11,7 +11,7 @@ import { type ErrorKind, kindOf } from "../errors.ts";
 import { noopObserver } from "../observe/events.ts";
 import { sendToKey, type Session } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
-import { admit, begin, leave, spanFor } from "../observe/lifecycle.ts";
+import { admit, begin, delayFailure, leave, spanFor } from "../observe/lifecycle.ts";
 import { RegionSender, STALE, type Stale } from "../region/send.ts";
 import type { RawGetResponse } from "../rpc/commands/bodies.ts";
 import type { CallOptions } from "../types.ts";
@@ -26,7 +26,7 @@ export function canGetDirectly(session: Session): boolean {
     spanFor(session, OPERATION_NAME) === undefined;
 }
 
-/** Requires {@linkcode canGetDirectly}. */
+/** Requires {@linkcode canGetDirectly}, and that `refuse()` has let the call pass. */
 export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   scope: RawScope,
   codec: EntryCodec<K, V>,
@@ -70,7 +70,7 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
     }
   } catch (error) {
     errorKind = kindOf(error);
-    await session.running?.limit?.delayFailure(errorKind);
+    await delayFailure(session, errorKind);
     throw error;
   } finally {
     if (isAdmitted) leave(session, errorKind);

@@ -20,6 +20,7 @@ import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";
 import { deleteKeys, putValues, type RawBatchEntry } from "./batch.ts";
+import { refuse } from "../observe/lifecycle.ts";
 import { canGetDirectly, getDirectly } from "./direct_get.ts";
 import { checkLoadOptions, loadEntries, type LoadOptions, type LoadProgress } from "./load.ts";
 import {
@@ -55,19 +56,24 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   override get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
     return canGetDirectly(this.#scope.session)
-      ? getDirectly(this.#scope, this.#codec, key, options)
+      ? refuse(this.#scope.session, "raw.get") ?? getDirectly(this.#scope, this.#codec, key, options)
       : super.get(key, options);
   }
 
-  async put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
-    const entry = this.#encoder.entry(key, value, checkPutOptions(options, this.#scope.ttl));
-    await runCall(this.#scope, "raw.put", {
-      options,
-      work: (operation) =>
-        this.#versioned
-          ? putVersioned(this.#versioned, entry, operation)
-          : putValue(this.#scope, entry, operation),
-    });
+  // Not async, which saves CPU time, above all for a call that is rejected.
+  put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
+    try {
+      const entry = this.#encoder.entry(key, value, checkPutOptions(options, this.#scope.ttl));
+      return runCall(this.#scope, "raw.put", {
+        options,
+        work: (operation) =>
+          this.#versioned
+            ? putVersioned(this.#versioned, entry, operation)
+            : putValue(this.#scope, entry, operation),
+      });
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   async delete(key: KeyIn<K>, options?: CallOptions): Promise<void> {

@@ -6,9 +6,10 @@
 // - CPU: a call that is rejected at a store has already cost most of the CPU time of one that succeeds. So when
 //   calls fail for lack of time and the event loop is saturated, only a few more start than succeed.
 
-import { type ErrorContext, type ErrorKind, TikvError } from "../../errors.ts";
+import { type ErrorKind, TikvError } from "../../errors.ts";
 import { type Clock, inNextTurn } from "../time/clock.ts";
 import type { LagMeter } from "../time/lag_meter.ts";
+import { Rejections } from "./rejections.ts";
 
 export interface CallLimitOptions {
   readonly clock: Clock;
@@ -22,11 +23,13 @@ export interface CallLimitOptions {
 
 /** Counts the pending calls, without those inside a transaction. */
 export class CallLimit {
+  readonly rejections: Rejections;
   readonly #options: CallLimitOptions;
   #pending = 0;
   /** The running attempts of transactions. */
   #attempts = 0;
   #burstSize = 0;
+  #rejectedAt = -Infinity;
   #calls = 0;
   /** Calls in this event loop turn, counted only while many are pending. */
   #turnCalls = 0;
@@ -38,15 +41,20 @@ export class CallLimit {
   #finished = 0;
   #expired = 0;
   #throttled = 0;
-  #nextTurn: Promise<void> | undefined;
 
   constructor(options: CallLimitOptions) {
     this.#options = options;
+    this.rejections = new Rejections(options.clock);
   }
 
   /** The most calls that started in one event loop turn, or fewer once they have finished. */
   get burstSize(): number {
     return this.#burstSize;
+  }
+
+  /** Whether calls have just been rejected before they could start. */
+  isRejecting(now: number): boolean {
+    return now - this.#rejectedAt < INTERVAL_MS;
   }
 
   /** Whether the client is near `maxPendingCalls`. */
@@ -62,25 +70,37 @@ export class CallLimit {
   /** The retry budget: throws if a failed call would be pending this long while others need its place. */
   assertMayWait(pendingMs: number, cause: unknown): void {
     if (!this.isCrowded || pendingMs < FREE_RETRY_MS) return;
-    this.#reject(
-      new TikvError("overloaded", 'Cannot retry: the client is near "maxPendingCalls"', { cause }),
-    );
+    const error = new TikvError("overloaded", 'Cannot retry: the client is near "maxPendingCalls"', {
+      cause,
+    });
+    this.#options.onRejected(error);
+    throw error;
   }
 
-  /** Counts a call until `leave()`, or throws `overloaded`. */
-  enter(name: string): void {
+  /** Returns the error of a call that may not start. Otherwise, `enter()` must follow. */
+  check(name: string): TikvError | undefined {
     const weight = this.#pending + this.#attempts * ATTEMPT_WEIGHT;
     const isDue = weight >= MIN_WATCHED_CALLS && ++this.#calls % CALLS_PER_CLOCK_READ === 0;
-    if (isDue || this.#tokens !== Infinity) this.#takeToken(weight);
+    if ((isDue || this.#tokens !== Infinity) && !this.#takeToken(weight)) {
+      return this.#reject(
+        name,
+        "Cannot start the call: the event loop is saturated, and calls arrive faster than they finish",
+      );
+    }
     const max = this.#options.maxPendingCalls;
     // The largest burst does not count, so that one `Promise.all()` of any size is not rejected.
     const isCounted = weight >= MIN_BURST_PENDING && max > MIN_BURST_PENDING;
     if (isCounted) this.#burstSize = Math.max(this.#burstSize, this.#turnCalls + 1);
     if (weight >= max && this.#charged >= max) {
       this.#expired++;
-      this.#reject(overloadedError(`Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`));
+      return this.#reject(name, `Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`);
     }
     if (isCounted && this.#turnCalls++ === 0) inNextTurn(this.#options.clock, () => this.#turnCalls = 0);
+    return undefined;
+  }
+
+  /** Counts a call until `leave()`. */
+  enter(): void {
     this.#pending++;
   }
 
@@ -98,58 +118,41 @@ export class CallLimit {
     this.#attempts += change;
   }
 
-  /**
-   * Delays an `overloaded` error until the next event loop turn. Otherwise, callers that retry at once would keep
-   * the event loop from finishing the pending calls.
-   */
-  delayFailure(kind: ErrorKind | "other" | undefined): Promise<void> | undefined {
-    const { clock } = this.#options;
-    if (kind !== "overloaded" || clock.turn === undefined) return undefined;
-    return this.#nextTurn ??= new Promise((resolve) =>
-      clock.turn?.(() => resolve(this.#nextTurn = undefined))
-    );
-  }
-
-  #takeToken(weight: number): void {
+  #takeToken(weight: number): boolean {
     const { clock, lag, backlog } = this.#options;
     const now = clock.now();
     lag.watch(now);
     const elapsedMs = now - this.#intervalStart;
     if (elapsedMs >= INTERVAL_MS) {
       const lagMs = lag.totalMs(now);
-      const isSaturated = lagMs - this.#lagAtStartMs > elapsedMs * SATURATED_RATIO &&
+      const lagRatio = (lagMs - this.#lagAtStartMs) / elapsedMs;
+      const isSaturated = lagRatio > SATURATED_RATIO &&
         this.#expired > Math.max(MIN_TOKENS, this.#finished * EXPIRED_RATIO);
       // Throttling ends the saturation, so it lasts for as long as it rejects calls.
       const isThrottled = isSaturated || (this.#throttled > 0 && elapsedMs < 4 * INTERVAL_MS);
-      this.#tokens = isThrottled ? Math.min(this.#tokens, this.#finished) + MIN_TOKENS : Infinity;
+      // The calls to a failed store earn no tokens, and must not keep the rate down while there is CPU time.
+      const bonus = lagRatio < IDLE_RATIO ? this.#finished : 0;
+      this.#tokens = isThrottled ? Math.min(this.#tokens, this.#finished) + bonus + MIN_TOKENS : Infinity;
+      // Many calls in one turn are now more likely the result of a long turn than a burst.
+      if (isThrottled) this.#burstSize >>= 1;
       this.#intervalStart = now;
       this.#lagAtStartMs = lagMs;
       this.#finished = this.#expired = this.#throttled = 0;
     }
     // A client with few pending calls has CPU time for another.
-    if (this.#tokens === Infinity || weight < MIN_WATCHED_CALLS) return;
-    if (this.#tokens >= 1 && backlog.length === 0) return void this.#tokens--;
-    this.#throttled++;
-    this.#reject(
-      overloadedError(
-        "Cannot start the call: the event loop is saturated, and calls arrive faster than they finish",
-      ),
-    );
+    if (this.#tokens === Infinity || weight < MIN_WATCHED_CALLS) return true;
+    const hasToken = this.#tokens >= 1 && backlog.length === 0;
+    if (hasToken) this.#tokens--;
+    else this.#throttled++;
+    return hasToken;
   }
 
-  #reject(error: TikvError): never {
+  #reject(operation: string, message: string): TikvError {
+    const error = this.rejections.createError(message, { operation });
+    this.#rejectedAt = this.#options.clock.now();
     this.#options.onRejected(error);
-    throw error;
+    return error;
   }
-}
-
-/** Creates an `overloaded` error without a stack trace, which would take most of the CPU time of a rejection. */
-export function overloadedError(message: string, context?: ErrorContext): TikvError {
-  const limit = Reflect.get(Error, "stackTraceLimit");
-  const isLimited = limit !== undefined && Reflect.set(Error, "stackTraceLimit", 0);
-  const error = new TikvError("overloaded", message, { context });
-  if (isLimited) Reflect.set(Error, "stackTraceLimit", limit);
-  return error;
 }
 
 /** An attempt that waits for a store holds about 25 kB, and a call at most 6 kB. */
@@ -165,6 +168,7 @@ const CALLS_PER_CLOCK_READ = 16;
 const INTERVAL_MS = 250;
 /** The share of time for which timers are overdue. */
 const SATURATED_RATIO = 0.25;
+const IDLE_RATIO = 0.1;
 const EXPIRED_RATIO = 0.5;
 /** Above 1, so that a fixed number of callers is never throttled, and the rate can rise. */
 const STARTS_PER_SUCCESS = 1.25;

@@ -229,8 +229,9 @@ export class Operation {
     }
     // All operations of a closed client share one error instance.
     const callerError = error.kind === "closed" ? cloneError(error) : this.#withBackoffCause(error);
-    // An overloaded client rejects most calls, and cannot afford a stack trace for each.
-    if (error.kind !== "overloaded") markForCallerFrames(callerError);
+    const isTraced = error.kind !== "overloaded" ||
+      this.#options.calls?.rejections.takeStackTrace() !== false;
+    if (isTraced) markForCallerFrames(callerError);
     return withContext(callerError, this.#context());
   }
 

@@ -127,8 +127,10 @@ export abstract class Gate<W extends Waiter> {
       if (now >= waiter.expiresAt - EXPIRY_LEAD_MS) this.reject(waiter, now);
       else this.#fail(waiter, now, this.error(waiter, "timeout", "it could not be sent in time"));
     }
+    const { calls } = this.#deps;
+    const maxBacklog = this.#maxBacklog + calls.burstSize;
+    if (queue.length > maxBacklog && calls.isRejecting(now)) queue.markOverloaded();
     queue.update(now, this.latencyMs);
-    const maxBacklog = this.#maxBacklog + this.#deps.calls.burstSize;
     for (
       let count = 0;
       count < MAX_SHED && (waiter = queue.hopeless(now, maxBacklog)) !== undefined;

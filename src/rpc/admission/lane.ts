@@ -152,7 +152,8 @@ export class Lane extends Gate<Permit> {
     const { size } = this.#window;
     if (size === Infinity && this.queue.length === 0) return Infinity;
     // A small window drains slowly, and a second queue would delay new calls after the overload has ended.
-    const room = size < SMALL_WINDOW ? SMALL_WINDOW_ROOM : Math.min(size, MAX_ROOM);
+    const free = this.queue.length === 0 ? Math.max(0, size - this.#inFlight) : 0;
+    const room = size < SMALL_WINDOW ? SMALL_WINDOW_ROOM : free + Math.min(size, MAX_ROOM);
     return Math.max(0, room - this.queue.newTransactions);
   }
 
@@ -286,7 +287,7 @@ export class Lane extends Gate<Permit> {
     if (this.#inFlight >= MIN_BRAKING_REQUESTS && oldest !== undefined) {
       const elapsedMs = now - oldest.sentAt - (this.#deps.lag.totalMs(now) - oldest.lagAtSendMs);
       // An occasional request finds out whether the whole store is slow, or only some region.
-      const probeAt = this.#sentAt + toleratedDelayMs(oldest.timeoutMs, 0);
+      const probeAt = this.#sentAt + toleratedDelayMs(oldest, 0);
       if (now < probeAt && this.#window.isStuckInQueue(oldest, elapsedMs)) {
         this.timer.arm(probeAt);
         return false;
@@ -376,7 +377,7 @@ const MIN_UNPROVEN_WRITES = 128;
 const MAX_CROWDED_LENGTH = 4_096;
 /** About 25 MB of transactions or of other calls. */
 const MAX_BACKLOG = { reads: 4_096, writes: 1_024 };
-const MAX_ROOM = 256;
+const MAX_ROOM = 64;
 const SMALL_WINDOW = 16;
 const SMALL_WINDOW_ROOM = 2_048;
 const PROVEN_PER_RESPONSE = 3;

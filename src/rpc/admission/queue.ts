@@ -144,6 +144,12 @@ export class AdmissionQueue<W extends Queued> {
     this.#completed++;
   }
 
+  /** Assumes a sustained overload, for a queue that only stopped growing because its calls are rejected earlier. */
+  markOverloaded(): void {
+    this.isOverloaded = true;
+    this.#growthStreak = Math.max(this.#growthStreak, SUSTAINED_INTERVALS);
+  }
+
   /** Removes a waiter that will not be sent. */
   drop(waiter: W, now: number): void {
     if (now - waiter.queuedAt >= PROMPT_MS) this.#hasDropped = true;
@@ -161,14 +167,18 @@ export class AdmissionQueue<W extends Queued> {
   }
 
   /**
-   * Under sustained overload, returns the oldest waiter of the backlog if it would expire even if the load ended
-   * now, or if the backlog is too large.
+   * Returns the oldest waiter of the backlog if it would expire even if the load ended now, or if the backlog is
+   * too large for a sustained overload.
    */
   hopeless(now: number, maxLength: number): W | undefined {
     const { first, length, bytes } = this.#backlog;
-    if (first === undefined || this.#growthStreak < SUSTAINED_INTERVALS) return undefined;
-    const isTooLate = this.#rate > 0 && now + length / this.#rate > first.expiresAt;
-    return isTooLate || length > maxLength || bytes > MAX_BACKLOG_BYTES ? first : undefined;
+    if (first === undefined) return undefined;
+    const isSustained = this.#growthStreak >= SUSTAINED_INTERVALS;
+    const rate = isSustained ? this.#rate : this.#rate * EARLY_RATE_MARGIN;
+    const isTooLate = rate > 0 && now + length / rate > first.expiresAt;
+    return isTooLate || (isSustained && (length > maxLength || bytes > MAX_BACKLOG_BYTES))
+      ? first
+      : undefined;
   }
 
   #remove(waiter: W): void {
@@ -231,6 +241,8 @@ const INTERVAL_MS = 500;
 const GROWTH_RATIO = 1.05;
 /** Longer than it takes to start a large burst of calls. */
 const SUSTAINED_INTERVALS = 6;
+/** Until then, the rate may still rise by this factor. */
+const EARLY_RATE_MARGIN = 4;
 const EXCESS_DECAY = 0.8;
 const RATE_DECAY = 0.9;
 const MAX_BACKLOG_BYTES = 64 * 1024 * 1024;

@@ -3,7 +3,6 @@
 // every store has a queue. A transaction that waits here holds about 1 kB instead of 25, and rejecting it takes
 // little CPU time. Its store is not known yet, so a single store with room opens the gate.
 
-import { overloadedError } from "../../async/operation/call_limit.ts";
 import { Work } from "../../async/operation/work.ts";
 import { inNextTurn } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -65,7 +64,7 @@ export class StartGate extends Gate<Waiter> {
     const message = `Cannot start the transaction: ${reason}`;
     const context = { operation: "transaction" };
     return kind === "overloaded"
-      ? overloadedError(message, context)
+      ? this.#deps.calls.rejections.createError(message, context)
       : new TikvError(kind, message, { context });
   }
 

@@ -13,6 +13,7 @@
 /** A finished request. */
 export interface Sample {
   readonly isWrite: boolean;
+  readonly work: { readonly isTransaction: boolean };
   readonly sentAt: number;
   /** Requests in flight when it was sent, including itself. */
   readonly inFlight: number;
@@ -42,9 +43,10 @@ class Latency {
   bytes = 0;
 
   /** Clients whose base is small use the same one. The client with the highest would crowd out the others. */
-  baseMs(timeoutMs: number): number {
+  baseMs(sample: Sample): number {
+    const { timeoutMs } = sample;
     const baseMs = Math.min(this.minMs, timeoutMs / 2) + Math.min(this.extraMs, timeoutMs * MAX_DELAY_RATIO);
-    return Math.max(baseMs, toleratedDelayMs(timeoutMs, 0) / 2);
+    return Math.max(baseMs, toleratedDelayMs(sample, 0) / 2);
   }
 }
 
@@ -63,15 +65,15 @@ export class CongestionWindow {
    * @param inFlight the requests that are in flight now
    */
   record(sample: Sample, now: number, inFlight: number, mayGrow: boolean): void {
-    const { latencyMs, timeoutMs, outcome } = sample;
+    const { latencyMs, outcome } = sample;
     const latency = sample.isWrite ? this.#writes : this.#reads;
     if (outcome === "served") {
       latency.meanMs += latency.minMs === Infinity ? latencyMs : (latencyMs - latency.meanMs) * WEIGHT;
       latency.minMs = Math.min(latency.minMs, latencyMs);
       latency.extraMs = Math.min(latency.extraMs, Math.max(0, latency.meanMs - latency.minMs));
     }
-    const baseMs = latency.baseMs(timeoutMs);
-    const delayMs = toleratedDelayMs(timeoutMs, sample.bytes);
+    const baseMs = latency.baseMs(sample);
+    const delayMs = toleratedDelayMs(sample, sample.bytes);
     latency.bytes = Math.max(sample.bytes, latency.bytes * (1 - WEIGHT));
     const load = outcome === "busy" ? MAX_LOAD : (latencyMs - baseMs) / delayMs;
     if (outcome === "abandoned" && load <= 1) return;
@@ -100,9 +102,9 @@ export class CongestionWindow {
     if (elapsedMs <= MIN_DELAY_MS) return false;
     const latency = request.isWrite ? this.#writes : this.#reads;
     const other = request.isWrite ? this.#reads : this.#writes;
-    const baseMs = (latency.minMs === Infinity ? other : latency).baseMs(request.timeoutMs);
+    const baseMs = (latency.minMs === Infinity ? other : latency).baseMs(request);
     return latency.timelySentAt < request.sentAt &&
-      elapsedMs > baseMs + toleratedDelayMs(request.timeoutMs, Math.max(request.bytes, latency.bytes));
+      elapsedMs > baseMs + toleratedDelayMs(request, Math.max(request.bytes, latency.bytes));
   }
 
   /** Grows after a request whose delay was this fraction of the tolerated delay. */
@@ -141,8 +143,11 @@ export class CongestionWindow {
   }
 }
 
-export function toleratedDelayMs(timeoutMs: number, bytes: number): number {
-  const delayMs = Math.min(Math.max(timeoutMs * DELAY_RATIO, MIN_DELAY_MS), MAX_DELAY_MS);
+export function toleratedDelayMs({ timeoutMs, inFlight, work }: Sample, bytes: number): number {
+  const maxMs = work.isTransaction
+    ? MAX_DELAY_MS * Math.min(1, MANY_TRANSACTIONS / inFlight) ** 2
+    : MAX_DELAY_MS;
+  const delayMs = Math.max(Math.min(timeoutMs * DELAY_RATIO, maxMs), MIN_DELAY_MS);
   return Math.max(delayMs, Math.min(delayMs * bytes / LARGE_BYTES, timeoutMs * MAX_DELAY_RATIO));
 }
 
@@ -153,6 +158,8 @@ export const MIN_WINDOW = 2;
 const DELAY_RATIO = 1 / 25;
 const MIN_DELAY_MS = 50;
 const MAX_DELAY_MS = 200;
+/** With more in flight, a shorter queue keeps a store busy, and the transactions in a long one fill the heap. */
+const MANY_TRANSACTIONS = 96;
 /** Above this size, a request may take proportionally longer. */
 const LARGE_BYTES = 32 * 1024;
 /** The limit, as a fraction of the timeout, for the delay of large requests and for `extraMs`. */

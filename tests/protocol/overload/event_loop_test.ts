@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Client, ClientOptions } from "../../../mod.ts";
 import type { Clock } from "../../../src/async/time/clock.ts";
-import { kindOf } from "../../../src/errors.ts";
+import { kindOf, TikvError } from "../../../src/errors.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
@@ -55,14 +55,22 @@ test("a burst of transactions finishes although starting them takes longer than 
   });
 });
 
-test("a rejection costs no stack trace, and leaves those of other errors alone", async () => {
-  await withVirtualCluster(async ({ open }) => {
-    const client = await open({ maxPendingCalls: 1 });
+test("of many calls that are rejected at once, each has its own error and is observed", async () => {
+  await withVirtualCluster(async (fixture) => {
+    let observed = 0;
+    const client = await openWithTurns(fixture, 1, {
+      maxPendingCalls: 1,
+      observe: (event) => void (event.type === "call" && event.error === "overloaded" && observed++),
+    });
     const pending = client.raw.get("other");
-    const error = await client.raw.get("key").catch((error) => error);
+    const calls = Object.values(CALLS).flatMap((call) => Array.from({ length: 50 }, () => call(client)));
+    const errors = await Promise.all(calls.map((call) => call.catch((error) => error)));
     await pending;
-    assert.equal(kindOf(error), "overloaded");
-    assert.doesNotMatch(String(error.stack), /\n\s+at /);
-    assert.match(String(new Error("other").stack), /\n\s+at /);
+    assert.equal(new Set(errors).size, 200);
+    assert.equal(observed, 200);
+    for (const error of errors) {
+      assert.ok(error instanceof TikvError && error.kind === "overloaded" && error.retry === "call");
+      assert.match(error.message, /"maxPendingCalls" \(1\)/);
+    }
   });
 });

@@ -77,6 +77,19 @@ test("during a sustained overload, the excess is rejected without running its ca
   }, { stores: 1, storeCapacity });
 });
 
+test("the backlog is shed although maxPendingCalls keeps it from growing", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 60_000, maxPendingCalls: 20_000 });
+    const { read } = readers(client);
+    let [pending, pendingAtEnd] = [0, 0];
+    await offerLoad(fixture, [[20_000, 2.5]], (index) => {
+      pendingAtEnd = ++pending;
+      return read(index).finally(() => pending--);
+    });
+    assert.ok(pendingAtEnd < 15_000, `${pendingAtEnd}`);
+  }, { stores: 1, storeCapacity });
+});
+
 test("a queue at one store does not delay the first transaction on another", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
     const { cluster, clock } = fixture;

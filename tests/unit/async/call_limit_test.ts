@@ -27,7 +27,7 @@ async function admittedPerRound(
     backlog,
     onRejected: () => {},
   });
-  for (let call = 0; call < 5_000; call++) limit.enter("raw.get");
+  for (let call = 0; call < 5_000; call++) limit.enter();
   let admitted = 0;
   for (const { arrivals, successes, timeouts } of rounds) {
     await base.advance(100);
@@ -36,17 +36,18 @@ async function admittedPerRound(
     }
     admitted = 0;
     for (let call = 0; call < arrivals; call++) {
-      try {
-        limit.enter("raw.get");
+      const error = limit.check("raw.get");
+      if (error === undefined) {
+        limit.enter();
         admitted++;
-      } catch (error) {
-        assert.ok(error instanceof TikvError && TikvError.is(error));
-        const { kind, retry, message } = JSON.parse(JSON.stringify(error));
-        assert.deepEqual([kind, retry], ["overloaded", "call"]);
-        assert.match(message, /^Cannot start the call/);
-        // A caller's change must not reach the errors of other calls.
-        error.message = "changed";
+        continue;
       }
+      assert.ok(error instanceof TikvError && TikvError.is(error));
+      const { kind, retry, message } = JSON.parse(JSON.stringify(error));
+      assert.deepEqual([kind, retry], ["overloaded", "call"]);
+      assert.match(message, /^Cannot start the call/);
+      // A caller's change must not reach the errors of other calls.
+      error.message = "changed";
     }
   }
   return admitted;
@@ -73,4 +74,32 @@ test("throttling ends when the load falls", async () => {
   const calm = Array.from({ length: 6 }, () => ({ arrivals: 50, successes: 50, timeouts: 0 }));
   const burst = { arrivals: 1_000, successes: 0, timeouts: 0 };
   assert.equal(await admittedPerRound([...FAILING, ...calm, burst], { isBlocked: true }), 1_000);
+});
+
+test("throttling ends with the saturation, although a third of the calls go to a store that does not respond", async () => {
+  const base = new ManualClock();
+  let isBlocked = true;
+  const clock: Clock = {
+    now: () => base.now(),
+    wallNow: () => base.wallNow(),
+    timer: (ms, callback) => base.timer(isBlocked ? 100 : ms, callback),
+    turn: (callback) => void base.timer(0, callback),
+  };
+  const lag = new LagMeter(clock);
+  const limit = new CallLimit({ clock, lag, backlog: [], maxPendingCalls: 1e6, onRejected: () => {} });
+  const admitted: number[] = [];
+  for (let round = 0; round < 70; round++) {
+    isBlocked = round < 30;
+    let count = 0;
+    for (let call = 0; call < 900; call++) {
+      if (limit.check("raw.get") !== undefined) continue;
+      limit.enter();
+      count++;
+    }
+    admitted.push(count);
+    await base.advance(100);
+    for (let call = 0; call < count * 2 / 3; call++) limit.leave(round < 6 ? "timeout" : undefined);
+  }
+  assert.ok((admitted[29] ?? 0) < 100, `${admitted}`);
+  assert.equal(admitted.at(-1), 900);
 });

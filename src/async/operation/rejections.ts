@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+// An overloaded client may reject ten calls for each that it serves, so a rejection must take little CPU time.
+// Most of that would go to stack traces: Deno captures one for every `throw`, too.
+
+import { type ErrorContext, TikvError } from "../../errors.ts";
+import type { Clock } from "../time/clock.ts";
+
+/** Creates `overloaded` errors, and delays them until the next event loop turn. */
+export class Rejections {
+  readonly #clock: Clock;
+  #nextTurn: Promise<void> | undefined;
+  #count = 0;
+  #template: TikvError | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Otherwise, callers that retry at once would keep the event loop from finishing the pending calls. */
+  nextTurn(): Promise<void> {
+    return this.#nextTurn ??= new Promise<void>((resolve) =>
+      this.#clock.turn === undefined ? resolve() : this.#clock.turn(resolve)
+    ).then(() => {
+      this.#nextTurn = undefined;
+      this.#count = 0;
+    });
+  }
+
+  /** Counts an error, and returns whether it is one of the few in this turn that get a stack trace. */
+  takeStackTrace(): boolean {
+    void this.nextTurn();
+    return this.#count++ < STACK_TRACES_PER_TURN;
+  }
+
+  createError(message: string, context: ErrorContext): TikvError {
+    if (this.takeStackTrace()) return new TikvError("overloaded", message, { context });
+    const template = this.#template ??= new TikvError("overloaded", "The client is overloaded");
+    const { name, kind, retry } = template;
+    const error = Object.create(template);
+    error.message = message;
+    error.name = name;
+    error.kind = kind;
+    error.retry = retry;
+    error.context = context;
+    return error;
+  }
+
+  /** Returns a promise that rejects in the next turn. */
+  reject(error: TikvError): Promise<never> {
+    return new Promise((_, reject) => void this.nextTurn().then(() => reject(error)));
+  }
+}
+
+const STACK_TRACES_PER_TURN = 16;
