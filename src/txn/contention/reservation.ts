@@ -144,11 +144,10 @@ export class Reservation implements AttemptHooks {
   }
 
   async beforeCommit(data: TransactionData, operation: Operation): Promise<boolean> {
-    const { txn, settings, locks } = data;
+    const { txn, settings, locks, buffer } = data;
     const { contention, contention: { queue, remoteKeys }, canRetry, canLock, prediction } = this.#options;
     contention.addLocalTxn(txn.startTs);
-    const isAlone = queue.isIdle && this.#enclosing === undefined;
-    if (prediction === undefined && (isAlone || data.buffer.keyCount > MAX_CLAIMS)) return false;
+    if (!prediction && ((queue.isIdle && !this.#enclosing) || buffer.keyCount > MAX_CLAIMS)) return false;
     await this.#awaitPredecessors(operation);
     const { keys, sentinelKey } = this.#accessed = readWriteSetOf(data, this.#options);
     const claims = Array.from(keys, ([key, access]) => ({ key, isWrite: access !== "read" }));
@@ -166,7 +165,7 @@ export class Reservation implements AttemptHooks {
     const key = joinsRange ? sentinelKey : claims.find((claim) => !prediction && queue.isQueued(claim))?.key;
     const marked = data.locksWrites ? [] : claims.filter(({ key }) => remoteKeys.has(key));
     const busyKey = marked.find(({ key, isWrite }) => canYield && isWrite && remoteKeys.isBusy(key))?.key;
-    const remote = busyKey !== undefined ? "likely" : marked.length > 0 ? "possibly" : "no";
+    const remote = busyKey ? "likely" : marked.length > 0 ? "possibly" : "no";
     const mustQueue = canYield && writes.length > 0 && key !== undefined;
     const action = commitActionOf({ state: this.#state.name, canRetry, canLock, mustQueue, remote });
     if (action !== "requeue") return action === "fail-on-lock";
@@ -182,10 +181,11 @@ export class Reservation implements AttemptHooks {
     const conflictKeys = new KeySet(reason && conflictKeysOf(reason));
     if (conflictKeys.size === 0) return;
     const { keys, sentinelKey, ...rest } = this.#accessed ?? readWriteSetOf(data, this.#options);
+    const sets = reason?.kind === "deadlock" && !previous?.stableKeys ? [keys, conflictKeys] : [keys];
+    for (const key of this.timedKeys ?? []) for (const set of sets) set.delete(key);
     for (const key of conflictKeys) keys.add(key, "update");
-    for (const key of this.timedKeys ?? []) for (const set of [keys, conflictKeys]) set.delete(key);
     const stableKeys = previous && new KeySet([...keys.keys()].filter((key) => previous.keys.has(key)));
-    if (sentinelKey !== undefined) stableKeys?.add(sentinelKey);
+    if (sentinelKey) stableKeys?.add(sentinelKey);
     const wasAdmitted = this.#state.permit !== undefined && !this.#isRequeued;
     const isRemote = reason?.kind !== "write-conflict" ||
       (reason.conflictTs === 0n ? wasAdmitted : !contention.localTxns.includes(reason.conflictTs));
@@ -199,7 +199,7 @@ export class Reservation implements AttemptHooks {
     }
     const durationMs = contention.clock.now() - this.#calledAt;
     const leaseMs = Math.max(previous?.leaseMs ?? LEASE_MS, LEASE_MS + 2 * durationMs);
-    const queuedError = (this.#isRequeued || (marked.length > 0 && previous === undefined)) && reason;
+    const queuedError = (this.#isRequeued || (marked.length > 0 && !previous)) && reason;
     this.next = { ...rest, keys, sentinelKey, stableKeys, conflictKeys, leaseMs, queuedError };
   }
 
@@ -245,7 +245,7 @@ export class Reservation implements AttemptHooks {
         permit.renew(prediction.leaseMs, () => this.release());
       } catch (error) {
         // Renew the mark, so that the next waiter takes over without reserving its other keys.
-        if (stall !== undefined && !locks.isPreLocked(stall.key)) stalledKeys.add(stall.key);
+        if (stall && !locks.isPreLocked(stall.key)) stalledKeys.add(stall.key);
         const isStalled = error instanceof LockWaitTimeoutError || error instanceof DeadlockError;
         // The batch's timeout has the kind of its longest backoff, such as `region-unavailable` in a failover.
         const isSlow = TikvError.is(error) && error.retry === "call" && !operation.deadline.isExpired();
@@ -266,7 +266,7 @@ export class Reservation implements AttemptHooks {
       if (locks.isContended && keys.has(key)) remoteKeys.add(key, this.#calledAt - txn.beganAt);
       else remoteKeys.recordUncontendedLock(key);
     }
-    if (hasPrivatePrimary || prediction?.stableKeys !== undefined) return;
+    if (hasPrivatePrimary || prediction?.stableKeys) return;
     // A blind put rarely conflicts. Prewrite it with DO_CONSTRAINT_CHECK instead of locking it, which saves
     // an RPC while the hot keys are locked. This check is stricter than a lock; see `replaceConstraintCheck()`.
     for (const [key, access] of keys) {

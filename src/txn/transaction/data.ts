@@ -44,7 +44,10 @@ export interface AttemptHooks {
    * must fail on a lock instead of waiting.
    */
   beforeCommit(data: TransactionData, operation: Operation): Promise<boolean>;
-  /** The keys that the callback locked with a limit on the wait. A retry must not wait for them either. */
+  /**
+   * The keys that the callback locked with a limit on the wait. A retry reserves one only if it could not
+   * converge otherwise: after a write conflict on it, or a deadlock on it in the third or a later attempt.
+   */
   timedKeys: KeySet | undefined;
   /** Called on rollback, before the writes and the read set are discarded. */
   onRollback(data: TransactionData, cause: unknown): void;

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { CODECS, type Counters } from "../../../../bench/workloads/contention_workloads.ts";
 import type { Client, TransactionOptions } from "../../../../mod.ts";
 import type { ClientFixture } from "../client_fixture.ts";
-import { run, slowestDuring, start } from "./retry_fixture.ts";
+import { run, slowestDuring, start, times } from "./retry_fixture.ts";
 
 type Callback = (txn: Counters) => unknown;
 
@@ -230,5 +230,27 @@ for (
       assert.equal(sent.join(" "), methods);
     }
     assert.equal(await fixture.run(run(other, (txn) => txn.get("count"))), 5n);
+  });
+}
+
+for (
+  const [name, other, isolation] of [
+    ["write conflicts", undefined, "serializable"],
+    ["deadlocks with a pre-lock", "total", "snapshot"],
+  ] as const
+) {
+  test(`retries converge after ${name} on a hot row that the callback locks with waitMs`, async () => {
+    await using fixture = await start();
+    const body = async (txn: Counters): Promise<void> => {
+      const count = await txn.get("count") ?? 0n;
+      await txn.lock(["count"], { waitMs: 5_000 });
+      txn.put("count", count + 1n);
+      if (other !== undefined) txn.put(other, (await txn.get(other) ?? 0n) + 1n);
+    };
+    let calls = 240;
+    await fixture.run(times(16, async () => {
+      while (calls-- > 0) await run(fixture.client, body, { ...PESSIMISTIC, isolation });
+    }));
+    assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get(other ?? "count"))), 240n);
   });
 }
