@@ -75,14 +75,13 @@ async function run<T>(
     call.enter();
     const delay = limiter?.enter();
     if (delay !== undefined) await delay;
-    // Wait before the operation and the span exist, which saves memory for each of many waiting calls.
-    const turn = gate?.enter(call.deadline);
-    if (turn !== undefined) await turn;
-    const operation = call.begin();
+    const { deadline } = call;
     const runInSpan = call.span();
-    return await (runInSpan === undefined
-      ? work(operation)
-      : runInSpan(() => runTraced(call, operation, work)));
+    // Wait before the operation exists, which saves memory for each of many waiting calls.
+    const turn = gate?.enter(deadline);
+    if (runInSpan !== undefined) return await runInSpan(() => runTraced(call, turn, work));
+    if (turn !== undefined) await turn;
+    return await work(call.begin());
   } catch (error) {
     const failure = call.fail(error);
     await call.delayFailure();
@@ -96,11 +95,12 @@ async function run<T>(
 /** Converts the error inside the span, so that the span records the error that the caller receives. */
 async function runTraced<T>(
   call: PublicCall,
-  operation: Operation,
+  turn: Promise<void> | undefined,
   work: (operation: Operation) => Promise<T>,
 ): Promise<T> {
   try {
-    return await work(operation);
+    if (turn !== undefined) await turn;
+    return await work(call.begin());
   } catch (error) {
     throw withCallerFrames(call.fail(error));
   }
@@ -213,9 +213,10 @@ export class PublicCall {
 /** Must precede the admission of a call. If the client is overloaded, returns the call's result. */
 export function refuse(client: CallEnvironment, name: string): Promise<never> | undefined {
   const { running } = client;
-  const limit = isNested(client) || (running?.isClosed && !client.isAdmitted) ? undefined : running?.limit;
-  const error = limit?.check(name);
-  return error && limit?.rejections.reject(error);
+  // `enter()` fails these. The limit's timers must not belong to another Worker request, which may end first.
+  if (isNested(client) || !running?.isInScope() || (running.isClosed && !client.isAdmitted)) return undefined;
+  const error = running.limit?.check(name);
+  return error && running.limit?.rejections.reject(error);
 }
 
 /** Delays an `overloaded` error; see `Rejections.nextTurn()`. */

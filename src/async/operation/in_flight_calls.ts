@@ -65,9 +65,13 @@ export class InFlightCalls {
     }
   }
 
+  isInScope(): boolean {
+    return this.#isInScope?.() !== false;
+  }
+
   /** Throws in a Worker request other than the one that created the client. */
   assertInScope(): void {
-    if (this.#isInScope?.() !== false) return;
+    if (this.isInScope()) return;
     throw new TikvError(
       "misuse",
       "Cannot use a client of another request: in Cloudflare Workers, connect once per request or keep the " +

@@ -4,6 +4,7 @@
 
 import { type ErrorContext, TikvError } from "../../errors.ts";
 import type { Clock } from "../time/clock.ts";
+import { markForCallerFrames } from "./caller_frames.ts";
 
 /** Creates `overloaded` errors, and delays them until the next event loop turn. */
 export class Rejections {
@@ -33,7 +34,11 @@ export class Rejections {
   }
 
   createError(message: string, context: ErrorContext): TikvError {
-    if (this.takeStackTrace()) return new TikvError("overloaded", message, { context });
+    if (this.takeStackTrace()) {
+      const error = new TikvError("overloaded", message, { context });
+      markForCallerFrames(error);
+      return error;
+    }
     const template = this.#template ??= new TikvError("overloaded", "The client is overloaded");
     const { name, kind, retry } = template;
     const error = Object.create(template);

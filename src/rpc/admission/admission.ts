@@ -39,7 +39,7 @@ export class Admission {
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
   constructor(deps: Omit<LaneDeps, "onDispatch">) {
-    this.starts = new StartGate({ ...deps, storesHaveRoom: (count) => this.#storesHaveRoom(count) });
+    this.starts = new StartGate({ ...deps, storesHaveRoom: this.#storesHaveRoom.bind(this) });
     this.#deps = { ...deps, onDispatch: () => this.starts.wake() };
   }
 
@@ -122,10 +122,10 @@ export class Admission {
     this.#deps.lag.stop();
   }
 
-  #storesHaveRoom(count: number): boolean {
+  #storesHaveRoom(count: number, startMs: number): boolean {
     let room = 0;
     for (const { writes } of this.#stores.values()) {
-      room += writes.roomForTransactions;
+      room += writes.roomForTransactions(startMs);
       if (room > count) return true;
     }
     return this.#stores.size < Math.max(1, this.knownStores?.size ?? 0);

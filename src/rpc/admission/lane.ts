@@ -147,14 +147,16 @@ export class Lane extends Gate<Permit> {
     return this.#inFlight + this.queue.length === 0;
   }
 
-  /** How many more transactions should wait here: enough to refill the window. */
-  get roomForTransactions(): number {
+  /** How many more transactions should start, which take `startMs` to arrive: enough to refill the window. */
+  roomForTransactions(startMs: number): number {
     const { size } = this.#window;
     if (size === Infinity && this.queue.length === 0) return Infinity;
     // A small window drains slowly, and a second queue would delay new calls after the overload has ended.
     const free = this.queue.length === 0 ? Math.max(0, size - this.#inFlight) : 0;
     const room = size < SMALL_WINDOW ? SMALL_WINDOW_ROOM : free + Math.min(size, MAX_ROOM);
-    return Math.max(0, room - this.queue.newTransactions);
+    const servedMeanwhile = this.#inFlight * startMs /
+      Math.max(this.#latencyMs, startMs / MAX_WINDOWS_AHEAD, 1);
+    return Math.max(0, room + servedMeanwhile - this.queue.newTransactions);
   }
 
   protected get windowSize(): number {
@@ -378,6 +380,8 @@ const MAX_CROWDED_LENGTH = 4_096;
 /** About 25 MB of transactions or of other calls. */
 const MAX_BACKLOG = { reads: 4_096, writes: 1_024 };
 const MAX_ROOM = 64;
+/** Bounds the effect of a pause of PD. */
+const MAX_WINDOWS_AHEAD = 4;
 const SMALL_WINDOW = 16;
 const SMALL_WINDOW_ROOM = 2_048;
 const PROVEN_PER_RESPONSE = 3;

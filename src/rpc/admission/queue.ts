@@ -77,6 +77,8 @@ export class AdmissionQueue<W extends Queued> {
   #sent = 0;
   #starts = 0;
   #hasDropped = false;
+  /** Whether the previous interval sent any. */
+  #wasSending = false;
   /** Work started per millisecond, or requests sent if none was; the recent maximum. */
   #rate = 0;
   /** Consecutive intervals in which more requests were added than completed. */
@@ -199,8 +201,8 @@ export class AdmissionQueue<W extends Queued> {
 
   #endInterval(now: number): void {
     const elapsedMs = now - this.#intervalStart;
-    // A store that has stopped may resume at its former rate.
-    if (this.#sent > 0) {
+    // A store that has stopped may resume at its former rate, and at the very end of an interval.
+    if (this.#sent > 0 && this.#wasSending) {
       this.#rate = Math.max(this.#rate * RATE_DECAY, (this.#starts || this.#sent) / elapsedMs);
     }
     const growth = this.#added - this.#completed * GROWTH_RATIO;
@@ -218,6 +220,7 @@ export class AdmissionQueue<W extends Queued> {
 
   #startInterval(now: number): void {
     this.#intervalStart = now;
+    this.#wasSending = this.#sent > 0;
     this.#added =
       this.#completed =
       this.#sent =

@@ -11,8 +11,8 @@ import { type ErrorKind, TikvError } from "../../errors.ts";
 import { Gate, type GateDeps, Waiter } from "./gate.ts";
 
 export interface StartGateDeps extends GateDeps {
-  /** Whether the stores' queues can take more than this many new transactions. */
-  readonly storesHaveRoom: (count: number) => boolean;
+  /** Whether the stores' queues can take more than this many new transactions, which arrive within `startMs`. */
+  readonly storesHaveRoom: (count: number, startMs: number) => boolean;
 }
 
 export class StartGate extends Gate<Waiter> {
@@ -26,6 +26,11 @@ export class StartGate extends Gate<Waiter> {
   /** The transactions that have passed since `#onTurn()`. */
   #passed = 0;
   #isScheduled = false;
+  /** The time for which a transaction waits for its timestamp, measured for one at a time. */
+  #startMs = 0;
+  #sampledAt = 0;
+  /** The timestamps that are due until that transaction has its own. */
+  #untilSample = 0;
 
   constructor(deps: StartGateDeps) {
     super(deps, { address: "", lane: "writes" }, MAX_BACKLOG);
@@ -50,6 +55,9 @@ export class StartGate extends Gate<Waiter> {
   /** Called when a transaction has its start timestamp, or has failed to get it. */
   onTimestamp(): void {
     this.#starting--;
+    if (this.#untilSample > 0 && --this.#untilSample === 0) {
+      this.#startMs = this.#deps.clock.now() - this.#sampledAt;
+    }
     this.wake();
   }
 
@@ -60,9 +68,9 @@ export class StartGate extends Gate<Waiter> {
     inNextTurn(this.#deps.clock, this.#onTurn);
   }
 
-  error(_: Waiter, kind: ErrorKind, reason: string): TikvError {
+  error({ deadline }: Waiter, kind: ErrorKind, reason: string): TikvError {
     const message = `Cannot start the transaction: ${reason}`;
-    const context = { operation: "transaction" };
+    const context = { operation: "transaction", attempts: 0, elapsedMs: Math.round(deadline.elapsedMs()) };
     return kind === "overloaded"
       ? this.#deps.calls.rejections.createError(message, context)
       : new TikvError(kind, message, { context });
@@ -77,11 +85,15 @@ export class StartGate extends Gate<Waiter> {
     // Limiting the starts per turn lets the event loop finish as many transactions as it starts.
     if (this.#passed >= MAX_PER_TURN || this.#starting >= MAX_STARTING) return false;
     if (this.#starting >= MAX_STARTING_WITH_LAG && this.#deps.lag.isLagging()) return false;
-    return this.#deps.storesHaveRoom(this.#starting);
+    return this.#deps.storesHaveRoom(this.#starting, this.#startMs);
   }
 
-  protected pass(): void {
+  protected pass(_?: Waiter, now?: number): void {
     this.#starting++;
+    if (now !== undefined && this.#untilSample === 0) {
+      this.#untilSample = this.#starting;
+      this.#sampledAt = now;
+    }
     this.queue.recordCompletion();
     if (this.#deps.clock.turn !== undefined) this.#passed++;
     this.wake();

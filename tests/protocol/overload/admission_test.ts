@@ -63,6 +63,16 @@ for (const roundTripMs of [1, 50, 300]) {
   });
 }
 
+test("thousands of transactions per second keep their goodput when PD is 50 ms away", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 2_000 });
+    const read = (index: number): Promise<unknown> => client.transaction((txn) => txn.get(`${index}`));
+    await read(-1);
+    const records = await offerLoad(fixture, [[9_000, 3]], read);
+    assert.ok(goodput(records, 2, 3) >= 0.8 * 6_000, `${goodput(records, 2, 3)}`);
+  }, { stores: 1, storeCapacity: { serviceMs: 5, concurrency: 30 }, ...withRoundTrip(50) });
+});
+
 test("a store 50 ms away keeps its goodput under overload", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
     const client = await fixture.open({ timeoutMs: 2_000 });

@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Client } from "../../../mod.ts";
+import type { TracerLike } from "../../../src/observe/tracer.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { countOutcomes, goodput, offerLoad, recoverySeconds } from "../../helpers/offered_load.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
@@ -37,6 +38,14 @@ test("a long stream above the store's capacity is not rejected if it can finish 
     const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
     await read("first");
     assert.deepEqual(countOutcomes(await offerLoad(fixture, [[2_500, 6]], read)), { ok: 15_000 });
+  }, { stores: 1, storeCapacity });
+});
+
+test("the first few starts after a standstill are not taken for the store's capacity", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    await read("first");
+    assert.deepEqual(countOutcomes(await offerLoad(fixture, [[12_000, 1.5]], read)), { ok: 18_000 });
   }, { stores: 1, storeCapacity });
 });
 
@@ -126,6 +135,35 @@ test("a transaction that waits to start ends with its signal, its timeout or the
     await sleep(1);
     await client.close({ timeoutMs: 0 });
     await Promise.all([closed, others]);
+  }, { stores: 1 });
+});
+
+test("the span and the error of a transaction that cannot start include its wait", SLOW, async () => {
+  await withVirtualCluster(async ({ open, cluster }) => {
+    const failedSpansMs: number[] = [];
+    const tracer: TracerLike = {
+      startSpan: (_, { startTime = NaN } = {}) => {
+        let isFailed = false;
+        return {
+          setAttribute: (name) => isFailed ||= name === "error.type",
+          end: (endTime = NaN) => void (isFailed && failedSpansMs.push(Math.round(endTime - startTime))),
+        };
+      },
+    };
+    for (const options of [{}, { tracer }]) {
+      const client = await open(options);
+      await client.transaction(() => {});
+      cluster.stallTso(1_000);
+      const others = Array.from({ length: 4_096 }, () => client.transaction(() => {}));
+      const { context, stack } = await rejectsKind(
+        client.transaction(() => {}, { timeoutMs: 400 }),
+        "overloaded",
+      );
+      assert.doesNotMatch(`${stack}`, /deadline_timer/);
+      assert.deepEqual([context.operation, context.attempts, context.elapsedMs], ["transaction", 0, 295]);
+      await Promise.all(others);
+    }
+    assert.deepEqual(failedSpansMs, [295]);
   }, { stores: 1 });
 });
 

@@ -3,9 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CallLimit } from "../../../src/async/operation/call_limit.ts";
-import type { Clock } from "../../../src/async/time/clock.ts";
+import { InFlightCalls } from "../../../src/async/operation/in_flight_calls.ts";
+import { type Clock, systemClock } from "../../../src/async/time/clock.ts";
 import { LagMeter } from "../../../src/async/time/lag_meter.ts";
+import { resolveSettings } from "../../../src/config/settings.ts";
 import { TikvError } from "../../../src/errors.ts";
+import { runOperation } from "../../../src/observe/lifecycle.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
 /** Each round takes 100 ms. Returns how many of the last round's arrivals were admitted. */
@@ -102,4 +105,15 @@ test("throttling ends with the saturation, although a third of the calls go to a
   }
   assert.ok((admitted[29] ?? 0) < 100, `${admitted}`);
   assert.equal(admitted.at(-1), 900);
+});
+
+test("a call from another Worker request is a misuse even at the limit, and starts no timer", async () => {
+  const clock = { ...systemClock, turn: () => assert.fail("scheduled a turn") };
+  const options = { clock, lag: new LagMeter(clock), backlog: [], maxPendingCalls: 1, onRejected: () => {} };
+  const running = new InFlightCalls(undefined, new CallLimit(options));
+  running.limit?.enter();
+  running.isInScope = () => false;
+  const start = { name: "get", options: undefined, defaults: {} };
+  const call = runOperation({ settings: resolveSettings({}), running }, start, () => Promise.resolve());
+  await assert.rejects(call, { kind: "misuse" });
 });
