@@ -153,7 +153,8 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   // A request that processes a whole region takes long without any queue.
   const admission = command.isLong === true ? undefined : options.admission;
   const { address } = args.peer.store;
-  const slot = admission?.trySkip(address, command, operation, now);
+  const isFallback = args.kind === "replica" && (request.isRetry || request.options.route === undefined);
+  const slot = isFallback ? undefined : admission?.trySkip(address, command, operation, now);
   if (admission === undefined || slot !== undefined) return send(options, args, { now, body, permit: slot });
   const permit = admission.permit(address, {
     command,
@@ -161,6 +162,7 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
     attemptTimeoutMs: options.settings.attemptTimeoutMs,
     bytes: body.length,
     isUrgent: request.options.context?.priority === HIGH_PRIORITY,
+    isFallback,
   });
   if (permit.tryAcquire(now)) return sendWithPermit(options, args, { now, body, permit });
   request.sentAt = now;

@@ -3,9 +3,10 @@
 // none of them can add to a store's queue beyond the window. The excess waits in the client, where it has no
 // effect yet, and fails with `overloaded` if it cannot be sent in time.
 //
-// Each store has two independent lanes (`lane.ts`), each with a congestion window (`window.ts`) and a queue
+// Each store has three independent lanes (`lane.ts`), each with a congestion window (`window.ts`) and a queue
 // (`queue.ts`). Writes share a lane with the reads of transactions, so that no more transactions start than can
-// commit. Other reads have their own, and continue when the store's writes stall.
+// commit. Other reads have their own, and continue when the store's writes stall. So do replica reads that are
+// retries: a follower waits for the leader's ReadIndex, and a frozen leader must not close the other stores' windows.
 //
 // When no store has room, transactions wait before they start (`start_gate.ts`). `async/operation/call_limit.ts`
 // bounds the memory and CPU time of the calls that wait.
@@ -29,14 +30,18 @@ export interface AdmissionRequest {
   readonly attemptTimeoutMs: number;
   readonly bytes: number;
   readonly isUrgent: boolean;
+  /** Whether it is a replica read after another replica has failed. */
+  readonly isFallback?: boolean;
 }
+
+type Lanes = Readonly<Record<"reads" | "writes" | "fallbacks", Lane>>;
 
 export class Admission {
   readonly starts: StartGate;
   /** The stores that the client knows of, including those that it has sent nothing. */
   knownStores: { readonly size: number } | undefined;
   readonly #deps: LaneDeps;
-  readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
+  readonly #stores = new Map<string, Lanes>();
 
   constructor(deps: Omit<LaneDeps, "onDispatch">) {
     this.starts = new StartGate({ ...deps, storesHaveRoom: this.#storesHaveRoom.bind(this) });
@@ -66,16 +71,16 @@ export class Admission {
   /** Creates the permit of a request, which must then be acquired or awaited. */
   permit(
     address: string,
-    { command, operation, attemptTimeoutMs, bytes, isUrgent }: AdmissionRequest,
+    { command, operation, attemptTimeoutMs, bytes, isUrgent, isFallback }: AdmissionRequest,
   ): Permit {
     const { work, deadline } = operation;
-    const { reads, writes } = this.#stores.get(address) ?? this.#open(address);
+    const { reads, writes, fallbacks } = this.#stores.get(address) ?? this.#open(address);
     const timeoutMs = Math.min(
       deadline.at - deadline.startedAt,
       work.timeoutMs,
       attemptTimeoutMs * ATTEMPTS_PER_CALL,
     );
-    const lane = command.isWrite || work.isTransaction ? writes : reads;
+    const lane = isFallback ? fallbacks : command.isWrite || work.isTransaction ? writes : reads;
     return new Permit(lane, { command, work, deadline, timeoutMs, bytes, isUrgent });
   }
 
@@ -110,13 +115,13 @@ export class Admission {
   /** Drops what was learned about an idle store. */
   forget(address: string): void {
     const lanes = this.#stores.get(address);
-    if (lanes?.reads.isIdle === true && lanes.writes.isIdle) this.#stores.delete(address);
+    if (Object.values<Lane>(lanes ?? {}).every(({ isIdle }) => isIdle)) this.#stores.delete(address);
   }
 
   /** Fails the waiting requests. */
   close(): void {
-    for (const { reads, writes } of this.#stores.values()) {
-      for (const lane of [reads, writes]) lane.failAll("closed", "the client is closed");
+    for (const lanes of this.#stores.values()) {
+      for (const lane of Object.values(lanes)) lane.failAll("closed", "the client is closed");
     }
     this.starts.failAll("closed", "the client is closed");
     this.#deps.lag.stop();
@@ -131,10 +136,11 @@ export class Admission {
     return this.#stores.size < Math.max(1, this.knownStores?.size ?? 0);
   }
 
-  #open(address: string): { readonly reads: Lane; readonly writes: Lane } {
+  #open(address: string): Lanes {
     const lanes = {
       reads: new Lane(address, "reads", this.#deps),
       writes: new Lane(address, "writes", this.#deps),
+      fallbacks: new Lane(address, "reads", this.#deps),
     };
     this.#stores.set(address, lanes);
     return lanes;

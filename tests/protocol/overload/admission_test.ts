@@ -134,6 +134,26 @@ for (const fault of ["frozen", "ten times slower"]) {
   });
 }
 
+test("reads that fall back from a frozen leader do not slow the followers' own regions", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { cluster } = fixture;
+    const client = await fixture.open({ timeoutMs: 2_000 });
+    for (const key of ["1", "2"]) await cluster.split(key);
+    for (const [index, { id }] of cluster.stores().entries()) await cluster.transferLeader(`${index}/`, id);
+    const call = (index: number) => client.transaction((txn) => txn.get(`${index % 3}/key`));
+    // Leaves each store with a small window.
+    await times(600, call);
+    const address = cluster.stores()[0]?.address ?? "";
+    cluster.network.setLink(address, "silent");
+    // A follower waits for the leader's ReadIndex.
+    cluster.faults.add({ method: "KvGet", key: "0/key" }, { type: "delay", ms: 5_000 });
+    const healthy = (await offerLoad(fixture, [[300, 5]], call)).filter(({ index }) => index % 3 > 0);
+    assert.deepEqual(countOutcomes(healthy), { ok: healthy.length });
+    assert.ok(percentileMs(healthy, 0.99) <= 40, `${percentileMs(healthy, 0.99)}`);
+    cluster.network.setLink(address, "up");
+  }, { ...SMALL_STORE, stores: 3 });
+});
+
 test("reads outside transactions continue while a store's writes stall", async () => {
   await withVirtualCluster(async ({ client, cluster, clock, sleep }) => {
     await congest(client);
