@@ -349,8 +349,8 @@ export class Lane extends Gate<Permit> {
   }
 
   protected describeOverload(): string {
-    return `the store is overloaded, with ${this.#inFlight} requests in flight and ` +
-      `${this.queue.length - 1} waiting; the request was not sent`;
+    return `the store is overloaded, with a latency of ${Math.round(this.#latencyMs)} ms, ` +
+      `${this.#inFlight} requests in flight and ${this.queue.length - 1} waiting; the request was not sent`;
   }
 
   /** Creates the error of a request that was not sent. */

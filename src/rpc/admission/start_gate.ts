@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Delays the start of `client.transaction()` while it could only wait: for PD, for the event loop, or because
-// every store has a queue. A transaction that waits here holds about 1 kB instead of 25, and rejecting it takes
+// every store has a queue. A transaction that waits here holds under 2 kB instead of 25, and rejecting it takes
 // little CPU time. Its store is not known yet, so a single store with room opens the gate.
 
 import { Work } from "../../async/operation/work.ts";
