@@ -26,6 +26,8 @@ export function countCalls(samples: readonly Sample[], matches: (sample: Sample)
 
 /** Calls within this time share a sample. A million samples would add to the memory that is measured. */
 const RESOLUTION_MS = 10;
+/** A server also reads only so many requests at once. Without a limit, each long turn would cause a longer one. */
+const MAX_PER_TURN = 16_384;
 
 /** Runs the phases in order, and resolves when every call has finished. */
 export async function offerLoad(
@@ -59,7 +61,8 @@ export async function offerLoad(
     const endMs = phaseStartMs + ms;
     // A process that falls behind starts the overdue calls at once, but not after the end of their phase.
     for (let dueMs = phaseStartMs; dueMs < endMs && elapsedMs() < endMs;) {
-      for (const nowMs = elapsedMs(); dueMs <= nowMs; dueMs += 1_000 / rate) start(dueMs);
+      const lastMs = Math.min(elapsedMs(), dueMs + MAX_PER_TURN * 1_000 / rate);
+      for (; dueMs <= lastMs; dueMs += 1_000 / rate) start(dueMs);
       const waitMs = Math.max(1, Math.min(dueMs, endMs) - elapsedMs());
       await new Promise<void>((resolve) => clock.timer(waitMs, resolve));
     }
