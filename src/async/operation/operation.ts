@@ -63,7 +63,14 @@ export class Operation {
   /** The latency breakdown; undefined unless the call is observed. */
   readonly times: LatencyBreakdown | undefined;
   #work: Work | undefined;
-  readonly #options: OperationOptions;
+  /** Undefined unless the call is traced. */
+  readonly tracing: Tracing | undefined;
+  // Not the options object: if the caller's literal were retained, V8 would pretenure that allocation site.
+  readonly #observer: OperationOptions["observer"];
+  readonly #budgetMs: number | undefined;
+  readonly #lockBackoffMs: number | undefined;
+  readonly #closing: AbortSignal | undefined;
+  readonly #calls: CallLimit | undefined;
   readonly #parent: Operation | undefined;
   #isolatesUndetermined = false;
   #attempts = 0;
@@ -79,9 +86,12 @@ export class Operation {
     this.environment = options.environment;
     this.times = options.times;
     this.#work = parent === undefined ? options.work : parent.#work;
-    // Copy the options: if the caller's object literal were retained, V8 would pretenure that allocation
-    // site.
-    this.#options = { ...options };
+    this.tracing = options.tracing;
+    this.#observer = options.observer;
+    this.#budgetMs = options.budgetMs;
+    this.#lockBackoffMs = options.lockBackoffMs;
+    this.#closing = options.closing;
+    this.#calls = options.calls;
     this.#parent = parent;
   }
 
@@ -100,11 +110,6 @@ export class Operation {
   /** Like `work`, but creates none. */
   get existingWork(): Work | undefined {
     return this.#work ?? this.#parent?.existingWork;
-  }
-
-  /** Undefined unless the call is traced. */
-  get tracing(): Tracing | undefined {
-    return this.#options.tracing;
   }
 
   /** Number of requests sent, including those of child operations. */
@@ -156,18 +161,18 @@ export class Operation {
     if (this.#backoffer !== undefined) return this.#backoffer;
     const assertMayWait = (waitMs: number, cause: unknown): void => {
       // Only a retry can determine the outcome of a lost write.
-      if (!this.isUndetermined) this.#options.calls?.assertMayWait(this.deadline.elapsedMs() + waitMs, cause);
+      if (!this.isUndetermined) this.#calls?.assertMayWait(this.deadline.elapsedMs() + waitMs, cause);
     };
     return this.#backoffer = this.#parent?.backoffs.fork(this.deadline, assertMayWait) ?? new Backoffer({
       operation: this.name,
       deadline: this.deadline,
       random: this.environment.random,
-      budgetMs: this.#options.budgetMs,
-      lockBackoffMs: this.#options.lockBackoffMs,
-      closing: this.#options.closing,
-      tracing: this.#options.tracing,
+      budgetMs: this.#budgetMs,
+      lockBackoffMs: this.#lockBackoffMs,
+      closing: this.#closing,
+      tracing: this.tracing,
       assertMayWait,
-      onWait: (backoff) => this.#options.observer?.({ type: "retry", operation: this.name, ...backoff }),
+      onWait: (backoff) => this.#observer?.({ type: "retry", operation: this.name, ...backoff }),
     });
   }
 
@@ -202,7 +207,17 @@ export class Operation {
    */
   fork(options: ForkOptions = {}): Operation {
     const { deadline = this.deadline, isolatesUndetermined = false } = options;
-    const child = new Operation(this.name, { ...this.#options, deadline }, this);
+    const child = new Operation(this.name, {
+      deadline,
+      environment: this.environment,
+      times: this.times,
+      tracing: this.tracing,
+      observer: this.#observer,
+      budgetMs: this.#budgetMs,
+      lockBackoffMs: this.#lockBackoffMs,
+      closing: this.#closing,
+      calls: this.#calls,
+    }, this);
     child.#isolatesUndetermined = isolatesUndetermined;
     return child;
   }
@@ -230,7 +245,7 @@ export class Operation {
     // All operations of a closed client share one error instance.
     const callerError = error.kind === "closed" ? cloneError(error) : this.#withBackoffCause(error);
     const isTraced = error.kind !== "overloaded" ||
-      this.#options.calls?.rejections.takeStackTrace() !== false;
+      this.#calls?.rejections.takeStackTrace() !== false;
     if (isTraced) markForCallerFrames(callerError);
     return withContext(callerError, this.#context());
   }

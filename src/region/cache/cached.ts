@@ -340,7 +340,7 @@ export class RecentRegions {
     if (oldest !== undefined) oldest.recent = undefined;
     this.#regions[this.#next] = region;
     this.#next = (this.#next + 1) % MAX_RECENT_REGIONS;
-    region.recent = { start: region.start, end: region.end, contexts: [context] };
+    region.recent = { id: region.id, start: region.start, end: region.end, contexts: [context] };
   }
 
   clear(): void {

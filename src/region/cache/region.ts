@@ -52,8 +52,9 @@ export interface PeerContext {
   readonly bucketsVersion: bigint | undefined;
 }
 
-/** Unpacked keys and encoded contexts, cached for recently used regions. */
+/** The unpacked ID and keys, and encoded contexts, cached for recently used regions. */
 export interface RecentRegionState {
+  readonly id: bigint;
   readonly start: Uint8Array;
   readonly end: Uint8Array;
   /** One context for each peer that has been sent a request. */
@@ -232,7 +233,7 @@ export class Region extends PackedRange {
   }
 
   get id(): bigint {
-    return BigInt(this.compactId);
+    return this.recent?.id ?? BigInt(this.compactId);
   }
 
   get confVer(): bigint {
