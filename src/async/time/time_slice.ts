@@ -87,6 +87,12 @@ function containsBytes(item: unknown): boolean {
   return ArrayBuffer.isView(item) || ArrayBuffer.isView(key) || ArrayBuffer.isView(value);
 }
 
+export interface BurstOptions {
+  readonly perTurn?: number;
+  /** Whether it holds one burst at a time, and lets the calls that arrive meanwhile pass. */
+  readonly isExclusive?: boolean;
+}
+
 /**
  * Admission control for bursts. Sequential calls pass immediately; in a large burst, the excess is admitted
  * in later event loop turns, in FIFO order. Otherwise, starting ten thousand calls would block all I/O,
@@ -101,8 +107,7 @@ export class BurstLimiter {
   #burstSize = 0;
   #isBypassed = false;
 
-  /** With `isExclusive`, it holds one burst at a time, and the calls that arrive meanwhile pass. */
-  constructor(clock: Clock, { perTurn = MAX_ADMITTED_PER_TICK, isExclusive = false } = {}) {
+  constructor(clock: Clock, { perTurn = MAX_ADMITTED_PER_TICK, isExclusive = false }: BurstOptions = {}) {
     this.#clock = clock;
     this.#perTurn = perTurn;
     this.#isExclusive = isExclusive;
