@@ -83,8 +83,6 @@ const { values: options } = parseArgs({
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "0.5" },
     contract: { type: "boolean", default: false },
-    // Ignored, so that older command lines still run.
-    "no-rust": { type: "boolean", default: false },
     json: { type: "boolean", default: false },
     playground: { type: "boolean", default: false },
     pd: { type: "string" },
