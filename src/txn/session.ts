@@ -6,7 +6,8 @@ import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { StartGate } from "../rpc/admission/start_gate.ts";
 import type { Timestamp } from "../types.ts";
-import type { ClientContention, ContendedKeys } from "./contention/client_contention.ts";
+import type { ClientContention } from "./contention/client_contention.ts";
+import type { ContendedKeys } from "./contention/contended_keys.ts";
 import type { Latches } from "./commit/latches.ts";
 import type { CommitLimits } from "./commit/limits.ts";
 

@@ -30,8 +30,9 @@ import { lockConflictError } from "../locks/write_error.ts";
 import { conflictKeysOf, retryReasonOf } from "../retry.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
-import { type ClientContention, LEASE_MS, type Permit, QUEUE_WAIT_ACTION } from "./client_contention.ts";
+import type { ClientContention } from "./client_contention.ts";
 import { chooseLocks, commitActionOf, isMarked, type ReservationState } from "./decisions.ts";
+import { LEASE_MS, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
 import { MAX_BATCH_MS, preLock } from "./pre_locks.ts";
 import { type Prediction, type ReadWriteSet, readWriteSetOf } from "./prediction.ts";
 
@@ -83,7 +84,9 @@ export class Reservation implements AttemptHooks {
   /** Acquires the permit, and chooses the keys to pre-lock. After `pessimisticAfter`, conflicts come first. */
   async reserve(prediction: Prediction, deadline: Deadline, { isEscalated = false }): Promise<void> {
     const { contention: { remoteKeys }, canRetry, canLock } = this.#options;
-    if (isEscalated) { for (const key of prediction.conflictKeys) prediction.keys.set(key, "update"); }
+    if (isEscalated) {
+      for (const key of prediction.conflictKeys) prediction.keys.set(key, "update");
+    }
     const stalledKey = await this.#acquire(prediction, deadline);
     if (!canLock) return;
     const facts = Array.from(prediction.keys, ([key, access]) => (
@@ -236,7 +239,13 @@ export class Reservation implements AttemptHooks {
     for (let stalls = 0; this.#state.name === "permitted"; stalls++) {
       const { permit, stalledKey: key } = this.#state;
       const waitMs = Math.min(LOCK_WAIT_MS * 2 ** stalls, MAX_WAIT_MS);
-      const stall = key && { key, onLocked: () => (stalledKeys.delete(key), permit.release()) };
+      const stall = key && {
+        key,
+        onLocked: () => {
+          stalledKeys.delete(key);
+          permit.release();
+        },
+      };
       await this.#awaitPredecessors(operation);
       permit.renew(MAX_BATCH_MS);
       try {

@@ -5,12 +5,8 @@ import { test } from "node:test";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
-import {
-  ContendedKeys,
-  KeyQueue,
-  LEASE_MS,
-  type Permit,
-} from "../../../src/txn/contention/client_contention.ts";
+import { ContendedKeys } from "../../../src/txn/contention/contended_keys.ts";
+import { KeyQueue, LEASE_MS, type Permit } from "../../../src/txn/contention/key_queue.ts";
 
 /** In the key strings of these tests, an upper-case letter writes a key and a lower-case letter reads it. */
 function setUp(): {
