@@ -8,7 +8,7 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 import { ErrorType } from "../../../gen/pdpb_pb.ts";
-import type { ConnectError, Transport as ConnectTransport } from "@connectrpc/connect";
+import { Code, ConnectError, type Transport as ConnectTransport } from "@connectrpc/connect";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import type { Settings } from "../../config/settings.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -254,10 +254,10 @@ export function fromConnectError(
   method: { readonly name: string },
   address: string,
 ): unknown {
-  if (!isConnectError(error)) return error;
+  if (TikvError.is(error) || !(error instanceof ConnectError)) return error;
   // Transports report a lost connection with any of these codes.
-  const isConnectionLost = error.code === GRPC.CANCELLED || error.code === GRPC.ABORTED ||
-    error.code === GRPC.UNAVAILABLE;
+  const isConnectionLost = error.code === Code.Canceled || error.code === Code.Aborted ||
+    error.code === Code.Unavailable;
   return errorOfStatus(
     {
       code: error.code,
@@ -270,11 +270,6 @@ export function fromConnectError(
     method.name,
     address,
   );
-}
-
-/** By shape, like the class's own `instanceof`, so that bundles need not contain the class. */
-function isConnectError(error: unknown): error is Omit<ConnectError, "code"> & { readonly code: number } {
-  return error instanceof Error && "rawMessage" in error && "code" in error && typeof error.code === "number";
 }
 
 /** Most responses carry their error in the header; global config responses have a top-level field. */
