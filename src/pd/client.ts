@@ -34,7 +34,7 @@ import { openPdCore, type PdCore, PdService } from "./service.ts";
 import { parsePdAddresses } from "./connection/address.ts";
 import type { PdOperationRunner } from "./connection/connection.ts";
 import { createPdRunner } from "./runner.ts";
-import { type PdRegion, type PdStore, withStoreStats } from "./metadata/region.ts";
+import type { PdRegion, PdStore } from "./metadata/region.ts";
 import {
   createGroupsController,
   type ResourceGroupsController,
@@ -377,11 +377,7 @@ export class Pd {
 
   /** Looks up a store; undefined when it was removed or never existed. */
   store(id: StoreId, options: CallOptions = {}): Promise<PdStore | undefined> {
-    return this.#run(
-      "pd.store",
-      options,
-      (call) => this.#meta.store(checkUint64("id", id), call, withStoreStats),
-    );
+    return this.#run("pd.store", options, (call) => this.#meta.store(checkUint64("id", id), call));
   }
 
   /** Lists the stores. */

@@ -53,10 +53,10 @@ export interface StorageRange {
 }
 
 export class MetaStorageClient {
-  readonly conn: PdConnection;
+  readonly #conn: PdConnection;
 
   constructor(conn: PdConnection) {
-    this.conn = conn;
+    this.#conn = conn;
   }
 
   /** Loads a range. A limit of 0 is unlimited, and revision 0 is the latest. */
@@ -65,9 +65,9 @@ export class MetaStorageClient {
     { limit, revision }: { readonly limit: number; readonly revision: bigint },
     call: PdCall,
   ): Promise<PdStorageEntries> {
-    const request = { header: headerOf(this.conn), ...range, limit: BigInt(limit), revision };
+    const request = { header: this.#header(), ...range, limit: BigInt(limit), revision };
     try {
-      const response = await this.conn.call(compact.MetaStorage_Get, request, call);
+      const response = await this.#conn.call(compact.MetaStorage_Get, request, call);
       return {
         entries: response.kvs.map(({ key, value }) => deepCopy({ key, value })),
         hasMore: response.more,
@@ -79,42 +79,32 @@ export class MetaStorageClient {
       throw new PdCompactedError(message, undefined, error);
     }
   }
-}
 
-function headerOf({ header: { clusterId, callerId } }: PdConnection): { clusterId: bigint; source: string } {
-  return { clusterId, source: callerId };
-}
+  async revision(call: PdCall): Promise<bigint> {
+    return (await this.load({ key: ZERO_BYTE, rangeEnd: EMPTY }, { limit: 1, revision: 0n }, call)).revision;
+  }
 
-// The other calls are functions, so that `connectTxn()` does not bundle them.
+  async put(
+    key: Uint8Array,
+    write: { readonly value: Uint8Array; readonly leaseId: bigint; readonly withPrevious: boolean },
+    call: PdOperationCall,
+  ): Promise<PdStorageWrite> {
+    const { value, leaseId: lease, withPrevious: prevKv } = write;
+    const request = { header: this.#header(), key, value, lease, prevKv };
+    const response = await this.#conn.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
+    return toWriteResult(response.header?.revision, prevKv ? [response.prevKv] : undefined, call);
+  }
 
-export async function loadRevision(client: MetaStorageClient, call: PdCall): Promise<bigint> {
-  return (await client.load({ key: ZERO_BYTE, rangeEnd: EMPTY }, { limit: 1, revision: 0n }, call)).revision;
-}
+  async delete(key: Uint8Array, withPrevious: boolean, call: PdOperationCall): Promise<PdStorageWrite> {
+    const request = { header: this.#header(), key, prevKv: withPrevious };
+    const response = await this.#conn.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
+    return toWriteResult(response.header?.revision, withPrevious ? response.prevKvs : undefined, call);
+  }
 
-export async function putEntry(
-  { conn }: MetaStorageClient,
-  write: {
-    readonly key: Uint8Array;
-    readonly value: Uint8Array;
-    readonly leaseId: bigint;
-    readonly withPrevious: boolean;
-  },
-  call: PdOperationCall,
-): Promise<PdStorageWrite> {
-  const { key, value, leaseId: lease, withPrevious: prevKv } = write;
-  const request = { header: headerOf(conn), key, value, lease, prevKv };
-  const response = await conn.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
-  return toWriteResult(response.header?.revision, prevKv ? [response.prevKv] : undefined, call);
-}
-
-export async function deleteEntry(
-  { conn }: MetaStorageClient,
-  { key, withPrevious }: { readonly key: Uint8Array; readonly withPrevious: boolean },
-  call: PdOperationCall,
-): Promise<PdStorageWrite> {
-  const request = { header: headerOf(conn), key, prevKv: withPrevious };
-  const response = await conn.call(compact.MetaStorage_Delete, request, { ...call, isWrite: true });
-  return toWriteResult(response.header?.revision, withPrevious ? response.prevKvs : undefined, call);
+  #header(): { readonly clusterId: bigint; readonly source: string } {
+    const { clusterId, callerId } = this.#conn.header;
+    return { clusterId, source: callerId };
+  }
 }
 
 function toWriteResult(

@@ -7,12 +7,10 @@ import * as schema from "../../config/schema.ts";
 import type { CallOptions } from "../../types.ts";
 import type { PdOperationRunner } from "../connection/connection.ts";
 import {
-  deleteEntry,
   type MetaStorageClient,
   type PdStorageEntries,
   type PdStorageRevision,
   type PdStorageWrite,
-  putEntry,
   storageKey,
   storageRange,
 } from "./meta_storage_client.ts";
@@ -140,11 +138,7 @@ export class PdStorage {
       "pd.storage.put",
       options,
       (call, { leaseId = 0n, withPrevious }) =>
-        putEntry(
-          this.#client,
-          { key: storageKey(key), value: toBytesCopy(value), leaseId, withPrevious },
-          call,
-        ),
+        this.#client.put(storageKey(key), { value: toBytesCopy(value), leaseId, withPrevious }, call),
       PUT_OPTIONS,
     );
   }
@@ -154,7 +148,7 @@ export class PdStorage {
     return this.#run(
       "pd.storage.delete",
       options,
-      (call, { withPrevious }) => deleteEntry(this.#client, { key: storageKey(key), withPrevious }, call),
+      (call, { withPrevious }) => this.#client.delete(storageKey(key), withPrevious, call),
       WRITE_OPTIONS,
     );
   }

@@ -13,12 +13,11 @@ import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { fromConnectError, singleMessage } from "../connection/channel.ts";
 import { actionOf, hasGenericCode, PdCompactedError, waitBeforeRetry } from "../errors.ts";
 import type { PdConnection } from "../connection/connection.ts";
-import {
-  loadRevision,
-  type MetaStorageClient,
-  type PdStorageChange,
-  type PdStorageRevision,
-  type StorageRange,
+import type {
+  MetaStorageClient,
+  PdStorageChange,
+  PdStorageRevision,
+  StorageRange,
 } from "./meta_storage_client.ts";
 
 export interface StorageWatch {
@@ -48,7 +47,7 @@ export async function* watchStorage(
       // Reset the backoff for each stream.
       const operation = parent.fork({ deadline });
       // Reading the current revision also locates a reachable PD leader for the stream.
-      const currentRevision = await loadRevision(client, { deadline, operation });
+      const currentRevision = await client.revision({ deadline, operation });
       const stream = new WatchStream(conn, client, {
         watch,
         deadline,
@@ -195,14 +194,11 @@ class WatchStream {
           this.lastRevision = polledRevision;
         }
         polledRevision = undefined;
-        loadRevision(this.#client, { deadline: this.#deadline.within(REVISION_POLL_MS / 2) }).then(
-          (revision) => {
-            polledRevision = revision;
-          },
-          () => {
-            // Keep the old resume revision and retry in the next interval.
-          },
-        );
+        this.#client.revision({ deadline: this.#deadline.within(REVISION_POLL_MS / 2) }).then((revision) => {
+          polledRevision = revision;
+        }, () => {
+          // Keep the old resume revision and retry in the next interval.
+        });
         timer = schedule();
       }, { background: true });
     let timer = schedule();

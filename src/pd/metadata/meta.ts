@@ -9,13 +9,7 @@ import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
 import type { CallOptions } from "../../types.ts";
 import type { PdCall, PdConnection } from "../connection/connection.ts";
 import type { MicroserviceClient } from "../microservices/microservice_client.ts";
-import {
-  type PdRegion,
-  type PdStore,
-  regionFromProto,
-  storeFromProto,
-  type withStoreStats,
-} from "./region.ts";
+import { type PdRegion, type PdStore, regionFromProto, storeFromProto, withStoreStats } from "./region.ts";
 
 export interface PdMetaCall extends PdCall {
   readonly needBuckets?: boolean | undefined;
@@ -225,14 +219,14 @@ export class PdMeta {
     return regions;
   }
 
-  /** Returns undefined if the store was removed or never existed. Only `pd.store()` needs `addStats`. */
-  async store(id: bigint, call: PdMetaCall, addStats?: typeof withStoreStats): Promise<PdStore | undefined> {
+  /** Returns undefined if the store was removed or never existed. */
+  async store(id: bigint, call: PdMetaCall): Promise<PdStore | undefined> {
     try {
       const request = { header: this.#conn.header, storeId: id };
       const response = await this.#conn.call(compact.PD_GetStore, request, call);
       if (response.store === undefined) return undefined;
       const store = storeFromProto(response.store);
-      return store.state === "tombstone" ? undefined : addStats?.(store, response.stats) ?? store;
+      return store.state === "tombstone" ? undefined : withStoreStats(store, response.stats);
     } catch (error) {
       if (isStoreRemoved(error)) return undefined;
       throw error;
