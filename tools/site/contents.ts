@@ -93,6 +93,7 @@ export const CONTENTS: readonly Chapter[] = [
       "command-reference",
       "transactions-reference",
       "compatibility",
+      "known-limitations",
       "server-requirements",
       "stability",
       "structured-values",
