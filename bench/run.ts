@@ -6,6 +6,7 @@ import { parseArgs } from "node:util";
 import { goProgram } from "../tools/native_programs.ts";
 import type { RuntimeName } from "../tools/runtimes.ts";
 import { type BenchServer, startServer } from "./harness/process.ts";
+import { runAllocations } from "./harness/allocations_run.ts";
 import { runBuffers } from "./harness/buffer_run.ts";
 import { buildClients, compare, type Measured, type Schedule } from "./harness/compare.ts";
 import { runPipelined } from "./harness/pipelined_run.ts";
@@ -32,6 +33,7 @@ What is measured (default: raw calls next to client-go):
   --full               every operation at every number of callers
   --txn                snapshots and transactions
   --mixes              the mixes of YCSB, A to F
+  --allocations        bytes, promises and timers per operation in Node, by layer
   --buffer             the write buffer of a transaction
   --pipelined          the memory of one transaction of very many keys
   --turns              event loop delay caused by large calls
@@ -72,6 +74,7 @@ const { values: options } = parseArgs({
     "half-load": { type: "boolean", default: false },
     "warm-up": { type: "string", default: "1" },
     "value-bytes": { type: "string", default: "100" },
+    allocations: { type: "boolean", default: false },
     buffer: { type: "boolean", default: false },
     pipelined: { type: "boolean", default: false },
     keys: { type: "string", default: "1000000" },
@@ -159,6 +162,12 @@ async function withServer(valueBytes: number, work: (pd: string) => Promise<void
   } finally {
     await server.close();
   }
+}
+
+if (options.allocations) {
+  const operations = options.operations?.split(",") ?? ["put", "txn1-1pc", "txn1-pessimistic", "txn2-update"];
+  await withServer(Number(options["value-bytes"]), (pd) => runAllocations(pd, operations));
+  Deno.exit(0);
 }
 
 const rounds = Number(options.rounds);

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/kv"
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
@@ -17,6 +18,8 @@ var txnPaths = map[string]func(txn *transaction.KVTxn){
 	"1pc":   func(txn *transaction.KVTxn) { txn.SetEnable1PC(true); txn.SetEnableAsyncCommit(true) },
 	"async": func(txn *transaction.KVTxn) { txn.SetEnableAsyncCommit(true) },
 	"2pc":   func(*transaction.KVTxn) {},
+	// Reads each key before it writes them all.
+	"update": func(txn *transaction.KVTxn) { txn.SetEnable1PC(true); txn.SetEnableAsyncCommit(true) },
 	"pessimistic": func(txn *transaction.KVTxn) {
 		txn.SetPessimistic(true)
 		txn.SetEnable1PC(true)
@@ -86,6 +89,13 @@ func runTxn(ctx context.Context, client *txnkv.Client, keys [][]byte, path strin
 		lock := kv.NewLockCtx(forUpdateTS, kv.LockAlwaysWait, time.Now())
 		if err := txn.LockKeys(ctx, lock, keys...); err != nil {
 			return err
+		}
+	}
+	if path == "update" {
+		for _, key := range keys {
+			if _, err := txn.Get(ctx, key); err != nil && !tikverr.IsErrNotFound(err) {
+				return err
+			}
 		}
 	}
 	for _, key := range keys {

@@ -80,7 +80,7 @@ export async function compare(
 ): Promise<Measured> {
   const { operation, callers, valueBytes } = workload;
   const clients = contenders
-    .filter(({ name }) => name !== "bare" || BARE_OPERATIONS.includes(operation))
+    .filter(({ name }) => name !== "bare" || BARE_OPERATIONS.test(operation))
     .filter(({ name }) => name !== "contract" || ["scan", "snapshotBatchGet"].includes(operation))
     .map(({ name, program, args, env }) =>
       new BenchProcess(name, program, [...args, pd], { env: { ...env, BENCH_VALUE_BYTES: `${valueBytes}` } })

@@ -40,8 +40,8 @@ export const BATCH_GET_KEYS = 16;
 export const SCAN_ROWS = 100;
 export const VALUE: Uint8Array = new Uint8Array(Number(process.env.BENCH_VALUE_BYTES ?? 100)).fill(0x76);
 
-/** The operations that `bare_stream.ts` implements. */
-export const BARE_OPERATIONS: readonly string[] = ["get", "put", "scan", "snapshotBatchGet"];
+/** Matches the operations that have a bare lower bound. */
+export const BARE_OPERATIONS = /^(get|put|scan|snapshotBatchGet|txn\d+-(1pc|pessimistic|update))$/;
 
 /** The YCSB mixes: the percentage of the first operation, and the operations that make up the rest. */
 const MIXES: Readonly<Record<string, readonly [share: number, first: string, ...others: string[]]>> = {

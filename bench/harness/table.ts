@@ -158,6 +158,7 @@ export const TXN_OPERATIONS: readonly string[] = [
   "snapshotBatchGet",
   "snapshotScan",
   ...["1pc", "async", "2pc", "pessimistic"].flatMap((path) => [`txn1-${path}`, `txn10-${path}`]),
+  "txn2-update",
 ];
 
 export const GOALS: readonly Workload[] = [
@@ -171,8 +172,9 @@ export const GOALS: readonly Workload[] = [
   { operation: "put", callers: 64, valueBytes: LARGE, goal: 1 },
   { operation: "snapshotBatchGet", callers: 64, goal: 0.6 },
   { operation: "snapshotScan", callers: 64, goal: 0.8 },
-  { operation: "txn1-1pc", callers: 64, goal: 0.3 },
-  { operation: "txn1-pessimistic", callers: 64, goal: 0.6 },
+  { operation: "txn1-1pc", callers: 64, goal: 0.7 },
+  { operation: "txn1-pessimistic", callers: 64, goal: 0.8 },
+  { operation: "txn2-update", callers: 64, goal: 0.8 },
 ].map((workload) => ({ valueBytes: DEFAULT_VALUE_BYTES, ...workload }));
 
 /** Returns a workload's name in a table. */
