@@ -43,7 +43,12 @@ try {
   await sampleBytes(call);
   await countPromisesAndTimers(call);
   const sum = (name: keyof Counts): number => Object.values(parts).reduce((all, part) => all + part[name], 0);
-  const result: Allocations = { bytes: sum("bytes"), promises: sum("promises"), timers: sum("timers"), parts };
+  const result: Allocations = {
+    bytes: sum("bytes"),
+    promises: sum("promises"),
+    timers: sum("timers"),
+    parts,
+  };
   console.log(JSON.stringify(result));
 } finally {
   await subject.close();

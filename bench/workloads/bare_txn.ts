@@ -16,7 +16,11 @@ import { keysOf, parseTxnLoad } from "./txn_load.ts";
 /** Returns the call of a "1pc", "pessimistic" or "update" operation. */
 export function bareTxnLoad(
   operation: string,
-  { stream, tso, keys }: { readonly stream: BareStream; readonly tso: BareTso; readonly keys: readonly Uint8Array[] },
+  { stream, tso, keys }: {
+    readonly stream: BareStream;
+    readonly tso: BareTso;
+    readonly keys: readonly Uint8Array[];
+  },
 ): Call {
   const { count, path } = parseTxnLoad(operation);
   if (!["1pc", "pessimistic", "update"].includes(path)) {

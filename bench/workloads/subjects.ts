@@ -33,7 +33,10 @@ export async function openSubject(kind: string, pd: string): Promise<Subject> {
     case "contract":
       return await contractFloor(pd);
     case "connect-node":
-      return await publicClient(pd, (await import("../../src/rpc/connect_node/mod.ts")).createConnectNodeTransport);
+      return await publicClient(
+        pd,
+        (await import("../../src/rpc/connect_node/mod.ts")).createConnectNodeTransport,
+      );
     default:
       return await publicClient(pd, undefined);
   }
@@ -87,7 +90,8 @@ async function bareStream(store: string): Promise<Subject> {
   };
   return {
     call: (operation) =>
-      calls[operation] ?? bareTxnLoad(operation, { stream, tso: tso ??= new BareTso(transport, store), keys }),
+      calls[operation] ??
+        bareTxnLoad(operation, { stream, tso: tso ??= new BareTso(transport, store), keys }),
     close: () => {
       tso?.end();
       return stream.close();
@@ -111,4 +115,3 @@ async function contractFloor(pd: string): Promise<Subject> {
 function unknownOperation(operation: string): never {
   throw new RangeError(`Cannot run the load: no operation "${operation}"`);
 }
-

@@ -48,14 +48,14 @@ export let getStorage: <V>(
  * Keys are not copied: do not modify one while it is in the map.
  */
 export class KeyMap<V> implements ReadonlyKeyMap<V> {
-  #entries = new Entries<V>();
+  #entries = NO_ENTRIES as Entries<V>;
 
   static {
     insertUnchecked = (map, key, value) => map.#append(key, value);
-    getStorage = (map) => map.#entries;
+    getStorage = (map) => map.#ownEntries();
   }
 
-  constructor(entries: Iterable<readonly [KeyInput, V]> = []) {
+  constructor(entries: Iterable<readonly [KeyInput, V]> = NO_ITEMS) {
     for (const [key, value] of entries) this.set(key, value);
   }
 
@@ -101,7 +101,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
 
   /** Preallocates capacity for this many keys. */
   reserve(count: number): this {
-    this.#entries.table.reserve(count);
+    this.#ownEntries().table.reserve(count);
     return this;
   }
 
@@ -117,6 +117,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
 
   clear(): void {
     const { table } = this.#entries;
+    if (table.keys.length === 0) return;
     for (let index = 0; index < table.keys.length; index++) table.remove(index);
     this.#entries = this.#entries.compact();
   }
@@ -170,13 +171,18 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
 
   /** Appends an entry. The key must not be in the map. */
   #append(key: Uint8Array, value: V): void {
-    const { keys, size } = this.#entries.table;
+    const { keys, size } = this.#ownEntries().table;
     // Removed keys leave holes; compact once they are the majority.
     if (keys.length > MIN_COMPACTION_LENGTH && keys.length > size * 2) {
       this.#entries = this.#entries.compact();
     }
     this.#entries.table.add(key);
     this.#entries.values.push(value);
+  }
+
+  #ownEntries(): Entries<V> {
+    if (this.#entries === NO_ENTRIES) this.#entries = new Entries<V>();
+    return this.#entries;
   }
 }
 
@@ -212,6 +218,10 @@ class Entries<V> {
     return target;
   }
 }
+
+/** The storage of every map before its first key, since most of a transaction's maps stay empty. */
+const NO_ENTRIES: Entries<unknown> = /* @__PURE__ */ new Entries();
+const NO_ITEMS: readonly never[] = [];
 
 /** An iterator position that survives modification of the map. */
 class Cursor<V> {
@@ -322,7 +332,7 @@ export class TypedKeyMap<V, K, A = K> implements ReadonlyKeyMap<V, K, A> {
 export class KeySet implements Iterable<Uint8Array> {
   readonly #keys = new KeyMap<true>();
 
-  constructor(keys: Iterable<KeyInput> = []) {
+  constructor(keys: Iterable<KeyInput> = NO_ITEMS) {
     for (const key of keys) this.#keys.add(key, true);
   }
 

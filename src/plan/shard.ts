@@ -56,17 +56,56 @@ export interface ShardItemsOptions<T> {
   readonly toBatches: (items: readonly T[]) => readonly (readonly T[])[];
 }
 
-/** Groups items by region, and splits each group into batches. */
-export async function shardItems<T>(
+/** Groups items by region, and splits each group into batches. Returns a promise only if it must load a region. */
+export function shardItems<T>(
   items: readonly T[],
-  { regions, operation, keyOf, toBatches }: ShardItemsOptions<T>,
-): Promise<ItemsShard<T>[]> {
+  options: ShardItemsOptions<T>,
+): ItemsShard<T>[] | Promise<ItemsShard<T>[]> {
+  const groups = groupByCachedRegion(items, options);
+  if (groups !== undefined) return splitGroups(groups, options);
+  return groupByRegion(items, options).then((loaded) => splitGroups(loaded, options));
+}
+
+/** Groups items by region, in the order of their first items. Returns undefined if a region is not cached. */
+export function groupByCachedRegion<T>(
+  items: readonly T[],
+  { regions, keyOf }: Pick<ShardItemsOptions<T>, "regions" | "keyOf">,
+): ItemsShard<T>[] | undefined {
   if (items.length === 0) return [];
+  const first = regions.peek(keyOf(items[0] as T));
+  if (first === undefined) return undefined;
+  let count = 1;
+  while (count < items.length && regions.peek(keyOf(items[count] as T)) === first) count++;
+  if (count === items.length) return [{ region: first, items }];
+  const groups = new Map([[first, items.slice(0, count)]]);
+  for (const item of items.slice(count)) {
+    const region = regions.peek(keyOf(item));
+    if (region === undefined) return undefined;
+    const group = groups.get(region);
+    if (group === undefined) groups.set(region, [item]);
+    else group.push(item);
+  }
+  return Array.from(groups, ([region, items]) => ({ region, items }));
+}
+
+/** Groups items by region, and loads the regions that are not cached. */
+export async function groupByRegion<T>(
+  items: readonly T[],
+  { regions, keyOf, operation }: Omit<ShardItemsOptions<T>, "toBatches">,
+): Promise<ItemsShard<T>[]> {
   const groups = await regions.groupKeys(items.map(keyOf), operation);
-  return groups.flatMap(({ region, indexes }) => {
-    const regionItems = indexes.map((index) => items[index] as T);
-    return toBatches(regionItems).map((batch) => ({ region, items: batch }));
-  });
+  return groups.map(({ region, indexes }) => ({ region, items: indexes.map((index) => items[index] as T) }));
+}
+
+function splitGroups<T>(
+  groups: readonly ItemsShard<T>[],
+  { toBatches }: ShardItemsOptions<T>,
+): ItemsShard<T>[] {
+  const shards: ItemsShard<T>[] = [];
+  for (const { region, items } of groups) {
+    for (const batch of toBatches(items)) shards.push({ region, items: batch });
+  }
+  return shards;
 }
 
 /**
@@ -129,20 +168,20 @@ export function batchByBytes<T>(
   sizeOf: (item: T) => number,
   limitBytes: number,
 ): readonly (readonly T[])[] {
-  const batches: T[][] = [];
-  let batch: T[] = [];
+  const batches: (readonly T[])[] = [];
+  let start = 0;
   let bytes = 0;
-  for (const item of items) {
-    const size = sizeOf(item);
-    if (batch.length > 0 && bytes + size > limitBytes) {
-      batches.push(batch);
-      batch = [];
+  for (let index = 0; index < items.length; index++) {
+    const size = sizeOf(items[index] as T);
+    if (index > start && bytes + size > limitBytes) {
+      batches.push(items.slice(start, index));
+      start = index;
       bytes = 0;
     }
-    batch.push(item);
     bytes += size;
   }
-  if (batch.length > 0) batches.push(batch);
+  if (start === 0) return items.length === 0 ? batches : [items];
+  batches.push(items.slice(start));
   return batches;
 }
 

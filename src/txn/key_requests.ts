@@ -7,7 +7,7 @@ import { TikvError } from "../errors.ts";
 import { LazyBatcher, type LazyBatcherOptions } from "../plan/dispatch.ts";
 import { batchByBytes, type ItemsShard, runShards, type ShardHandler, shardItems } from "../plan/shard.ts";
 import { STALE, type Stale } from "../region/stale.ts";
-import { COMMIT_LIMITS } from "./commit/limits.ts";
+import { commitLimitsOf } from "./commit/limits.ts";
 import type { TxnContext } from "./context.ts";
 
 export type KeysBatch = ItemsShard<Uint8Array>;
@@ -18,7 +18,7 @@ export type SendKeys = (batch: KeysBatch, operation: Operation) => Promise<Stale
 function batchOptions(
   { session }: Pick<TxnContext, "session">,
 ): Omit<LazyBatcherOptions<Uint8Array>, "items"> {
-  const maxSize = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
+  const maxSize = commitLimitsOf(session).batchBytes;
   return {
     regions: session.routing.regions,
     keyOf: (key) => key,
@@ -32,7 +32,7 @@ function groupKeys(
   txn: Pick<TxnContext, "session">,
   keys: readonly Uint8Array[],
   operation: Operation,
-): Promise<KeysBatch[]> {
+): KeysBatch[] | Promise<KeysBatch[]> {
   const { regions, keyOf, maxSize, sizeOf } = batchOptions(txn);
   return shardItems(keys, {
     regions,

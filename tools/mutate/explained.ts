@@ -250,13 +250,6 @@ export const EXPLAINED: readonly Explained[] = [
     change: "this.#onDrained = undefined; → nothing",
   },
   {
-    why: "a pipelined commit fetches its commitTs from the TSO, so it exceeds every read timestamp",
-    file: "src/txn/transaction/commit.ts",
-    code: "commitState.raiseMinCommitTs(reads.maxReadTs + 1n);",
-    occurrence: 2,
-    change: "reads.maxReadTs + 1n → reads.maxReadTs - 1n",
-  },
-  {
     why: "only omits the pre-split's backoff time from the totals",
     file: "src/txn/commit/prewrite.ts",
     code: "operation.join(child);",

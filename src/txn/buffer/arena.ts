@@ -2,6 +2,7 @@
 // Flat storage of the write buffer: byte arenas, and one row of five 32-bit integers per entry.
 
 import { copyInto } from "../../bytes/concat.ts";
+import { pooledArray } from "../../bytes/pool.ts";
 import { nonPretenuredArray } from "../../bytes/pretenure.ts";
 import type { KeyFlags } from "./key_flags.ts";
 
@@ -10,7 +11,7 @@ import type { KeyFlags } from "./key_flags.ts";
  * address holds the offset in its low 20 bits and the block index above them.
  */
 export class ByteArena {
-  readonly #blocks: Uint8Array<ArrayBuffer>[] = nonPretenuredArray();
+  readonly #blocks: Uint8Array[] = nonPretenuredArray();
   // The current block, free from `#offset` to `#end`. Large strings get dedicated blocks.
   #currentBlock = -1;
   #offset = 0;
@@ -32,6 +33,16 @@ export class ByteArena {
     this.#offset = offset + length;
     copyInto(this.#blocks[this.#currentBlock] as Uint8Array, offset, bytes);
     return this.#currentBlock * MAX_BLOCK_BYTES + offset;
+  }
+
+  /** Frees all blocks, which invalidates every address. Existing views stay intact. */
+  clear(): void {
+    this.#blocks.length =
+      this.#offset =
+      this.#end =
+      this.#capacity =
+        0;
+    this.#currentBlock = -1;
   }
 
   view(address: number, length: number): Uint8Array {
@@ -90,12 +101,12 @@ export class ByteArena {
     let size = Math.min(MAX_BLOCK_BYTES, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));
     while (size < minBytes) size *= 2;
     if (this.#currentBlock < 0 && minBytes <= FIRST_BLOCK_BYTES) size = FIRST_BLOCK_BYTES;
-    this.#currentBlock = this.#addBlock(new Uint8Array(size));
+    this.#currentBlock = this.#addBlock(size <= MAX_POOLED_BYTES ? pooledArray(size) : new Uint8Array(size));
     this.#offset = 0;
     this.#end = size;
   }
 
-  #addBlock(block: Uint8Array<ArrayBuffer>): number {
+  #addBlock(block: Uint8Array): number {
     this.#capacity += block.length;
     return this.#blocks.push(block) - 1;
   }
@@ -306,10 +317,12 @@ const INITIAL_LENGTH = 16;
 const MAX_BLOCK_BYTES = 1 << 20;
 const OFFSET_MASK = MAX_BLOCK_BYTES - 1;
 const SMALL_BLOCK_BYTES = 512;
+/** Many transactions have one small entry. */
+const FIRST_BLOCK_BYTES = 128;
 /**
- * V8 allocates typed arrays up to this size on the heap, which is much cheaper. Many transactions have one
- * key.
+ * Blocks up to this size come from the pool, because an array buffer of their own would cost more than the rest
+ * of the write. Each retains a whole pool block, so an arena has at most three.
  */
-const FIRST_BLOCK_BYTES = 64;
+const MAX_POOLED_BYTES = 1_024;
 // Strings of this size get a dedicated block, to limit fragmentation.
 const DEDICATED_BLOCK_BYTES = MAX_BLOCK_BYTES >> 2;

@@ -48,7 +48,8 @@ export class WriteBuffer implements BufferView {
   readonly #hint: string | undefined;
   readonly #onMemoryChange: ((memoryBytes: number) => void) | undefined;
   #store: BufferStore = new BufferStore();
-  #undoLog: UndoLog = this.#newUndoLog();
+  /** Created by the first stage, checkpoint or versionstamped write. */
+  #log: UndoLog | undefined;
   #keyCount = 0;
   #lockOnlyCount = 0;
   #sizeBytes = 0;
@@ -65,7 +66,7 @@ export class WriteBuffer implements BufferView {
 
   /** The number of keys, including lock-only keys and tombstones. */
   get keyCount(): number {
-    return this.#keyCount + this.#undoLog.versionstamped.length;
+    return this.#keyCount + this.versionstamped.length;
   }
 
   /** The number of keys, excluding lock-only keys. */
@@ -80,17 +81,17 @@ export class WriteBuffer implements BufferView {
 
   /** The versionstamped writes in call order. `entries()` does not include them. */
   get versionstamped(): readonly VersionstampedWrite[] {
-    return this.#undoLog.versionstamped;
+    return this.#log?.versionstamped ?? NO_WRITES;
   }
 
   /** Allocated memory; 0 before the first write. */
   get memoryBytes(): number {
-    return this.#store.capacityBytes + this.#undoLog.capacityBytes +
+    return this.#store.capacityBytes + (this.#log?.capacityBytes ?? 0) +
       (this.#hasValues ? this.#versionstampedBytes : 0);
   }
 
   get depth(): number {
-    return this.#undoLog.depth;
+    return this.#log?.depth ?? 0;
   }
 
   /** Returns a copy of a key's pending write, or undefined if the key is not buffered. */
@@ -156,7 +157,7 @@ export class WriteBuffer implements BufferView {
     const flags = applyFlagChanges(isPresent ? states.flags(id) : 0, changes);
     if (!isPresent && flags === 0) return;
     if (id === 0) id = this.#store.add(key);
-    this.#undoLog.save(id);
+    this.#log?.save(id);
     this.#subtractEntry(id);
     this.#addEntry(id, flags);
     this.#compact();
@@ -272,12 +273,11 @@ export class WriteBuffer implements BufferView {
     }
     const flushBuffer = new WriteBuffer();
     flushBuffer.#store = this.#store;
-    flushBuffer.#undoLog = flushBuffer.#newUndoLog();
     flushBuffer.#keyCount = this.#keyCount;
     flushBuffer.#lockOnlyCount = this.#lockOnlyCount;
     flushBuffer.#sizeBytes = this.#sizeBytes;
     this.#store = new BufferStore();
-    this.#undoLog = this.#newUndoLog();
+    this.#log = undefined;
     this.#keyCount = this.#lockOnlyCount = this.#sizeBytes = 0;
     if (flushBuffer.#lockOnlyCount > 0) this.#retainLockOnly(flushBuffer);
     return flushBuffer;
@@ -287,13 +287,13 @@ export class WriteBuffer implements BufferView {
   discardValues(): void {
     this.#hasValues = false;
     this.#store.discardValues();
-    const { versionstamped } = this.#undoLog;
-    versionstamped.forEach((write, index) => versionstamped[index] = { ...write, value: EMPTY });
+    const versionstamped = this.#log?.versionstamped;
+    versionstamped?.forEach((write, index) => versionstamped[index] = { ...write, value: EMPTY });
     this.#reportMemory();
   }
 
   get #versionstampedBytes(): number {
-    return this.#undoLog.versionstamped.at(-1)?.totalBytes ?? 0;
+    return this.#log?.versionstamped.at(-1)?.totalBytes ?? 0;
   }
 
   #retainLockOnly(flushBuffer: WriteBuffer): void {
@@ -306,8 +306,8 @@ export class WriteBuffer implements BufferView {
     }
   }
 
-  #newUndoLog(): UndoLog {
-    return new UndoLog(this.#store.states, (...args) => this.#undo(...args));
+  get #undoLog(): UndoLog {
+    return this.#log ??= new UndoLog(this.#store.states, (...args) => this.#undo(...args));
   }
 
   #write(key: Uint8Array, value: Uint8Array | undefined, changes: readonly FlagChange[]): void {
@@ -320,7 +320,7 @@ export class WriteBuffer implements BufferView {
     const valueBytes = value === undefined ? 0 : value.length;
     this.#assertFits(key, isPresent ? id : undefined, valueBytes);
     if (id === 0) id = store.add(key);
-    this.#undoLog.save(id);
+    this.#log?.save(id);
     const currentFlags = states.flags(id);
     // A new value clears the deferred constraint check, unless `changes` sets it again.
     const flags = applyFlagChanges(currentFlags & ~CONSTRAINT_CHECK, changes);
@@ -450,4 +450,5 @@ export class BufferSnapshot implements BufferView {
 }
 
 const NO_CHANGES: readonly FlagChange[] = [];
+const NO_WRITES: readonly VersionstampedWrite[] = [];
 const CONSTRAINT_CHECK = KEY_FLAG.needConstraintCheckInPrewrite;

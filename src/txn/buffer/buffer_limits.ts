@@ -27,15 +27,17 @@ export interface WriteSizes {
 /** Fills in the defaults. Throws a `RangeError` if a limit is negative or NaN. */
 export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof BufferLimits, number>> {
   const { maxEntryBytes = Infinity, maxTotalBytes = Infinity, maxKeys = Infinity } = limits;
-  const resolvedLimits = { maxEntryBytes, maxTotalBytes, maxKeys };
-  for (const name of LIMIT_NAMES) {
-    const limit = resolvedLimits[name];
-    if (!(limit >= 0)) throw new RangeError(`Cannot use ${name} ${limit}: expected 0 or more`);
-  }
-  return resolvedLimits;
+  return {
+    maxEntryBytes: checkLimit("maxEntryBytes", maxEntryBytes),
+    maxTotalBytes: checkLimit("maxTotalBytes", maxTotalBytes),
+    maxKeys: checkLimit("maxKeys", maxKeys),
+  };
 }
 
-const LIMIT_NAMES = ["maxEntryBytes", "maxTotalBytes", "maxKeys"] as const;
+function checkLimit(name: keyof BufferLimits, limit: number): number {
+  if (limit >= 0) return limit;
+  throw new RangeError(`Cannot use ${name} ${limit}: expected 0 or more`);
+}
 
 /**
  * Throws `too-large` if a write would exceed a limit. Call it before modifying the buffer; client-go checks

@@ -80,7 +80,7 @@ export class BufferStore {
   }
 
   discardValues(): void {
-    this.#values = new ByteArena();
+    this.#values.clear();
   }
 
   /**

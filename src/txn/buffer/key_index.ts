@@ -385,7 +385,8 @@ class KeyOrder {
     this.#chunks = [NO_IDS];
     this.#sizes = [0];
     for (let start = 0; start < ids.length; start += CHUNK_SLOTS) {
-      const chunk = ids.subarray(start, start + CHUNK_SLOTS);
+      // A view of a small array would make V8 move it off the heap.
+      const chunk = ids.length <= CHUNK_SLOTS ? ids : ids.subarray(start, start + CHUNK_SLOTS);
       this.#chunks.push(chunk);
       this.#sizes.push(chunk.length);
     }

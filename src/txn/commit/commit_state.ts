@@ -8,7 +8,7 @@ import { type TikvError, UndeterminedError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnContext } from "../context.ts";
-import { COMMIT_LIMITS, type CommitLimits } from "./limits.ts";
+import { type CommitLimits, commitLimitsOf } from "./limits.ts";
 import { hasFlag, KEY_FLAG, type KeyFlags } from "../buffer/key_flags.ts";
 import type { PendingWrite } from "../buffer/buffer_store.ts";
 
@@ -134,8 +134,9 @@ export class CommitState {
 
   constructor(options: CommitterOptions) {
     const { txn, mutations, isPessimistic } = options;
-    this.options = options;
-    this.limits = { ...COMMIT_LIMITS, ...txn.session.limits };
+    // A copy, so that V8 does not pretenure the caller's literal; see `bytes/pretenure.ts`.
+    this.options = { ...options };
+    this.limits = commitLimitsOf(txn.session);
     this.sizeBytes = mutations.reduce((sum, mutation) => sum + sizeOfMutation(mutation), 0);
     this.unsentKeys = mutations.length;
     this.triesOnePc = options.canUseOnePc;
@@ -210,7 +211,7 @@ export class CommitState {
 export interface BatchStatus {
   readonly mutations: readonly CommitMutation[];
   /** The response to the latest request. */
-  response?: Promise<unknown>;
+  response?: Promise<unknown> | undefined;
   /** Every request has failed with a lock or a conflict, in which case TiKV writes none of the keys. */
   isRejected?: boolean;
 }

@@ -50,7 +50,7 @@ import { toWriteError } from "../locks/write_error.ts";
 import { CLEANUP_TIMEOUT_MS, pessimisticRollbackInBackground } from "../pessimistic/pessimistic_rollback.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
-import type { CommitMutation, CommitPath, CommitState } from "./commit_state.ts";
+import type { CommitMutation, CommitPath, CommitState, CommitWait } from "./commit_state.ts";
 
 export interface CommitOutcome {
   readonly commitTs: Timestamp;
@@ -69,12 +69,14 @@ export async function commitTransaction(state: CommitState, operation: Operation
   emitIfLarge(state);
   try {
     await prepareTimestamps(state, operation);
-    await options.txn.checkSafePoint?.(operation);
+    const pendingCheck = options.txn.checkSafePoint?.(operation);
+    if (pendingCheck !== undefined) await pendingCheck;
     operation.deadline.throwIfExpired("commit");
     await prewriteAll(state, operation);
     state.discardValues();
     if (options.stashedError !== undefined) throw options.stashedError;
-    return await finishCommit(state, operation);
+    if (state.triesOnePc) return { commitTs: state.onePcCommitTs as Timestamp, path: "1pc" };
+    return await commitLocks(state, operation);
   } catch (error) {
     if (error === state.undeterminedError) throw error;
     rollBackInBackground(state);
@@ -82,12 +84,11 @@ export async function commitTransaction(state: CommitState, operation: Operation
   }
 }
 
-/** Completes the commit after a successful prewrite. */
-async function finishCommit(state: CommitState, operation: Operation): Promise<CommitOutcome> {
+/** Commits the locks that a successful prewrite has written. */
+async function commitLocks(state: CommitState, operation: Operation): Promise<CommitOutcome> {
   // A CheckNotExists mutation writes no lock.
   const mutations = state.options.mutations.filter(({ op }) => op !== "check-not-exists");
   const keys = mutations.map(({ key }) => key);
-  if (state.triesOnePc) return { commitTs: state.onePcCommitTs as Timestamp, path: "1pc" };
   if (state.usesAsyncCommit) {
     const commitTs = state.minCommitTs as Timestamp;
     commitInBackground(state, { keys, commitTs });
@@ -335,9 +336,9 @@ async function prepareTimestamps(state: CommitState, operation: Operation): Prom
   const { latest: latestTs = txn.startTs } = txn.session.oracle;
   assertNotTooOld(state, latestTs);
   if (!state.commitsInPrewrite) return;
-  const currentTs = txn.startTs + timestampOf(BigInt(state.elapsedMs), 0n);
-  await checkSchema?.(currentTs as Timestamp);
-  state.maxCommitTs = currentTs + timestampOf(BigInt(state.limits.safeWindowMs), 0n);
+  const currentTs = txn.startTs + timestampOf(state.elapsedMs);
+  if (checkSchema !== undefined) await checkSchema(currentTs as Timestamp);
+  state.maxCommitTs = currentTs + timestampOf(state.limits.safeWindowMs);
   if (stamp !== undefined && stamp.deadlineTs < state.maxCommitTs) state.maxCommitTs = stamp.deadlineTs;
 }
 
@@ -364,24 +365,25 @@ async function fetchCommitTs(state: CommitState, operation: Operation): Promise<
  * commitTs PD has not allocated yet.
  */
 async function fetchTsFrom(state: CommitState, minTs: bigint, operation: Operation): Promise<Timestamp> {
+  const { txn, commitWait } = state.options;
   for (;;) {
-    const ts = await fetchTsWithCommitWait(state, operation);
+    let ts = await txn.session.oracle.timestamp(operation);
+    if (commitWait !== undefined && ts <= commitWait.untilTs) {
+      ts = await waitForTso(state, { ...commitWait, firstTs: ts }, operation);
+    }
     if (ts >= minTs) return ts;
     const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
     await operation.backoffs.wait("commitTSLag", cause);
   }
 }
 
-/**
- * Fetches a timestamp. With a commit wait, polls the TSO until it passes `untilTs`, and fails immediately if
- * the lag exceeds the timeout.
- */
-async function fetchTsWithCommitWait(state: CommitState, operation: Operation): Promise<Timestamp> {
-  const { txn, commitWait } = state.options;
-  const { oracle } = txn.session;
-  const firstTs = await oracle.timestamp(operation);
-  if (commitWait === undefined || firstTs > commitWait.untilTs) return firstTs;
-  const { untilTs, timeoutMs } = commitWait;
+/** Polls the TSO until it passes `untilTs`. Fails immediately if the lag of `firstTs` exceeds the timeout. */
+async function waitForTso(
+  state: CommitState,
+  { untilTs, timeoutMs, firstTs }: CommitWait & { readonly firstTs: Timestamp },
+  operation: Operation,
+): Promise<Timestamp> {
+  const { oracle } = state.options.txn.session;
   let lagMs = physicalMsOf(untilTs) - physicalMsOf(firstTs);
   if (timeoutMs <= 0 || lagMs > timeoutMs) throw lagError(lagMs);
   const child = operation.fork({ deadline: operation.deadline.within(timeoutMs) });

@@ -29,6 +29,18 @@ export const COMMIT_LIMITS: CommitLimits = Object.freeze({
   preSplitBytes: 32 * 1024 * 1024,
 });
 
+/** Returns the limits of a client, with defaults applied. */
+export function commitLimitsOf(
+  { limits }: { readonly limits?: Partial<CommitLimits> | undefined },
+): CommitLimits {
+  if (limits === undefined) return COMMIT_LIMITS;
+  let resolved = RESOLVED_LIMITS.get(limits);
+  if (resolved === undefined) RESOLVED_LIMITS.set(limits, resolved = { ...COMMIT_LIMITS, ...limits });
+  return resolved;
+}
+
+const RESOLVED_LIMITS = new WeakMap<Partial<CommitLimits>, CommitLimits>();
+
 /**
  * Returns a function that computes a mutation's size for batching, in a request that writes locks.
  *

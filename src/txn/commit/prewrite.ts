@@ -4,10 +4,18 @@
 
 import { Assertion, Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation, UndeterminedReason } from "../../async/operation/operation.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError, TxnAbortedError, WriteConflictError } from "../../errors.ts";
 import { LazyBatcher, sendToKey } from "../../plan/dispatch.ts";
-import { batchByBytes, runShards, shardItems, type ShardSource } from "../../plan/shard.ts";
+import {
+  batchByBytes,
+  groupByCachedRegion,
+  groupByRegion,
+  type ItemsShard,
+  runShards,
+  type ShardSource,
+} from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import type {
@@ -33,12 +41,13 @@ export async function prewriteAll(state: CommitState, operation: Operation): Pro
   const { session } = state.options.txn;
   const child = operation.fork({ isolatesUndetermined: true });
   try {
-    await preSplit(state, child);
     const { mutations } = state.options;
+    if (mutations.length >= state.limits.preSplitKeys) await preSplit(state, child);
     const isLarge = mutations.length > LAZY_BATCHING_KEYS && state.sizeBytes > state.limits.batchBytes;
-    const batches = isLarge
+    let batches = isLarge
       ? new LazyBatches(state)
-      : await buildBatches(state, { mutations, parent: undefined }, child);
+      : buildBatches(state, { mutations, parent: undefined }, child);
+    if (isPromise(batches)) batches = await batches;
     if (!(batches instanceof LazyBatches)) state.batches = batches;
     await runShards(batches, (batch, shard) => prewriteBatch(state, batch, shard), {
       operation: child,
@@ -82,41 +91,59 @@ interface BatchInput {
   readonly parent: PrewriteBatch | undefined;
 }
 
-/** Groups mutations by region and size, the primary's batch first. More than one batch disables 1PC. */
-async function buildBatches(
+/** Groups mutations by region and size. Returns a promise only if it must load a region. */
+function buildBatches(
   state: CommitState,
   { mutations, parent }: BatchInput,
   operation: Operation,
-): Promise<PrewriteBatch[]> {
-  const { regions } = state.options.txn.session.routing;
-  const groups = await shardItems(mutations, {
-    regions,
-    operation,
-    keyOf: ({ key }) => key,
-    toBatches: asSingleBatch,
-  });
+): PrewriteBatch[] | Promise<PrewriteBatch[]> {
+  const grouping = { regions: state.options.txn.session.routing.regions, keyOf, operation };
+  const cached = groupByCachedRegion(mutations, grouping);
+  if (cached !== undefined) return splitGroups(state, { groups: cached, parent }, operation);
+  return groupByRegion(mutations, grouping).then((groups) =>
+    splitGroups(state, { groups, parent }, operation)
+  );
+}
+
+/** Splits each region's mutations by size, the primary's batch first. More than one batch disables 1PC. */
+function splitGroups(
+  state: CommitState,
+  { groups, parent }: Pick<BatchInput, "parent"> & { readonly groups: readonly ItemsShard<CommitMutation>[] },
+  operation: Operation,
+): PrewriteBatch[] {
   if (parent === undefined) state.regions = groups.length;
-  const batches = groups.flatMap(({ region, items }) => {
-    const chunks = batchByBytes(items, createMutationSizer(state), state.limits.batchBytes);
+  const sizeOf = createMutationSizer(state);
+  const batches: PrewriteBatch[] = [];
+  for (const { region, items } of groups) {
+    const chunks = batchByBytes(items, sizeOf, state.limits.batchBytes);
     const isUnsplit = parent !== undefined && groups.length === 1 && chunks.length === 1;
     // After regrouping, the region's key count is unknown: disable resolve-lock-lite.
     const txnSize = isUnsplit ? parent.txnSize : parent === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
-    return chunks.map((chunk): PrewriteBatch => ({
-      region,
-      mutations: chunk,
-      txnSize,
-      isSent: parent?.isSent ?? false,
-      isRetry: parent?.isRetry ?? false,
-      undeterminedReason: operation.undeterminedReason,
-    }));
-  });
-  if (batches.length > 1 && state.triesOnePc) {
+    for (const mutations of chunks) {
+      batches.push({
+        region,
+        mutations,
+        txnSize,
+        isSent: parent?.isSent ?? false,
+        isRetry: parent?.isRetry ?? false,
+        undeterminedReason: operation.undeterminedReason,
+        response: undefined,
+        isRejected: false,
+      });
+    }
+  }
+  if (batches.length === 1) return batches;
+  if (state.triesOnePc) {
     state.triesOnePc = false;
     if (operation.isUndetermined) state.isOnePcPending = true;
   }
   const primaryIndex = batches.findIndex((batch) => hasPrimary(state, batch));
-  const [first] = primaryIndex > 0 ? batches.splice(primaryIndex, 1) : [];
-  return first === undefined ? batches : [first, ...batches];
+  if (primaryIndex > 0) batches.unshift(...batches.splice(primaryIndex, 1));
+  return batches;
+}
+
+function keyOf({ key }: CommitMutation): Uint8Array {
+  return key;
 }
 
 function createMutationSizer({ options, limits }: CommitState): (mutation: CommitMutation) => number {
@@ -161,7 +188,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
     this.#secondaries = new LazyBatcher({
       regions: txn.session.routing.regions,
       items: mutations.filter((mutation) => !primaryMutations.has(mutation)),
-      keyOf: ({ key }) => key,
+      keyOf,
       maxSize: state.limits.batchBytes,
       sizeOf: createMutationSizer(state),
     });
@@ -387,10 +414,6 @@ const RESPONSE_GRACE_MS = 3_000;
 /** Above this number of keys, batches are built lazily. */
 const LAZY_BATCHING_KEYS = 1_024;
 
-function asSingleBatch<T>(items: readonly T[]): readonly (readonly T[])[] {
-  return [items];
-}
-
 /** The `txn_size` for an unknown number of keys. */
 const MAX_TXN_SIZE = 0xffff_ffff_ffff_ffffn;
 
@@ -447,9 +470,7 @@ function prewriteTtl(state: CommitState): bigint {
 }
 
 function secondariesOf({ options }: CommitState): Uint8Array[] {
-  return options.mutations
-    .filter(({ key }) => !equalBytes(key, options.primary))
-    .map(({ key }) => key);
+  return options.mutations.map(keyOf).filter((key) => !equalBytes(key, options.primary));
 }
 
 /**
@@ -463,10 +484,12 @@ function forUpdateTsConstraints(
 ): ForUpdateTsConstraintBody[] | undefined {
   const { held } = options;
   if (held === undefined || held.size === 0) return undefined;
-  return mutations.flatMap(({ key }, index) => {
+  const constraints: ForUpdateTsConstraintBody[] = [];
+  mutations.forEach(({ key }, index) => {
     const lock = held.get(key);
-    return lock === undefined ? [] : [{ index, expectedForUpdateTs: lock.forUpdateTs }];
+    if (lock !== undefined) constraints.push({ index, expectedForUpdateTs: lock.forUpdateTs });
   });
+  return constraints;
 }
 
 export function mutationBody({ op, key, value, assertion }: CommitMutation): MutationBody {
@@ -481,12 +504,12 @@ async function preSplit(state: CommitState, operation: Operation): Promise<void>
   const { session } = state.options.txn;
   const { splitter, settings } = session;
   const { mutations } = state.options;
-  if (splitter === undefined || mutations.length < state.limits.preSplitKeys) return;
+  if (splitter === undefined) return;
   const { regions } = session.routing;
   const groups = new LazyBatcher({
     regions,
     items: mutations,
-    keyOf: ({ key }) => key,
+    keyOf,
     maxSize: Infinity,
     sizeOf: () => 1,
   });

@@ -33,9 +33,8 @@ import { Semaphore } from "../../async/sync/semaphore.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { contains } from "../../bytes/key_range.ts";
-import { TikvError } from "../../errors.ts";
+import { TikvError, WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { TxnContext } from "../context.ts";
 import { StatementLocks } from "./fair_locking.ts";
@@ -43,12 +42,10 @@ import type { Heartbeat } from "../heartbeat.ts";
 import { AbandonedLockRequests, type TxnEndState } from "./pessimistic_rollback.ts";
 import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
-  type LockAttemptOptions,
   type LockCall,
   type LockCallOptions,
   type LockedKey,
   type LockTarget,
-  retryOnConflict,
   sendLocks,
 } from "./pessimistic_request.ts";
 
@@ -68,10 +65,11 @@ export class PessimisticLocks {
   #hasSharedLock = false;
   /** Keys that may be locked: a request was sent, and no response has confirmed or ruled out the lock. */
   readonly #undetermined = new KeySet();
-  readonly #abandonedRequests: AbandonedLockRequests;
+  /** Created when a request is abandoned or a lock is rolled back. */
+  #cleanup: AbandonedLockRequests | undefined;
   /** The keys of the running lock call. */
   #requestedKeys: KeySet | undefined;
-  readonly #mutex: Semaphore = new Semaphore(1);
+  #lazyMutex: Semaphore | undefined;
   #statementLocks: StatementLocks | undefined;
   #preLocks: KeyMap<LockedKey> | undefined;
   #primary: Uint8Array | undefined;
@@ -80,14 +78,6 @@ export class PessimisticLocks {
 
   constructor({ txn, heartbeat, onHeld }: PessimisticLocksDependencies) {
     this.#txn = txn;
-    this.#abandonedRequests = new AbandonedLockRequests({
-      ...NO_PRETENURE,
-      txn,
-      isHeld: (key) =>
-        this.#held.has(key) || this.#statementLocks?.has(key) === true || this.isPreLocked(key),
-      isRequested: (key) => this.#requestedKeys?.has(key) === true,
-      settled: () => this.settled(),
-    });
     this.#heartbeat = heartbeat;
     this.#onHeld = onHeld;
   }
@@ -120,7 +110,7 @@ export class PessimisticLocks {
   /** Whether any key may need a pessimistic rollback. */
   get mayHold(): boolean {
     return this.size > 0 || this.hasPreLocks || this.#undetermined.size > 0 ||
-      this.#abandonedRequests.hasLost;
+      this.#cleanup?.hasLost === true;
   }
 
   get hasPreLocks(): boolean {
@@ -273,9 +263,24 @@ export class PessimisticLocks {
    * After a commit attempt, rolls back the keys that may be locked but were not among the commit's mutations.
    */
   rollBackUndetermined(outcome: TxnEndState): void {
+    if (this.#undetermined.size === 0 && this.#cleanup === undefined) return;
     const keys = [...this.#undetermined].filter((key) => !this.#held.has(key));
     this.#undetermined.clear();
     this.#abandonedRequests.endInBackground(outcome, keys);
+  }
+
+  get #mutex(): Semaphore {
+    return this.#lazyMutex ??= new Semaphore(1);
+  }
+
+  get #abandonedRequests(): AbandonedLockRequests {
+    return this.#cleanup ??= new AbandonedLockRequests({
+      txn: this.#txn,
+      isHeld: (key) =>
+        this.#held.has(key) || this.#statementLocks?.has(key) === true || this.isPreLocked(key),
+      isRequested: (key) => this.#requestedKeys?.has(key) === true,
+      settled: () => this.settled(),
+    });
   }
 
   async #lock(
@@ -283,8 +288,7 @@ export class PessimisticLocks {
     options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
-    const [first, ...otherTargets] = targets;
-    if (first === undefined) return [];
+    if (targets.length === 0) return [];
     this.assertAlive();
     if (this.#statementLocks !== undefined && options.isShared) {
       throw new TikvError("misuse", "Cannot lock in share mode: a statement with fair locking is running");
@@ -298,13 +302,13 @@ export class PessimisticLocks {
     const keys = targets.map(({ key }) => key);
     // TiKV would make a shared lock wait for the transaction's own exclusive one.
     if (options.isShared) this.#startRollback(keys.filter((key) => this.isPreLocked(key)));
-    await this.#abandonedRequests.wait(keys, operation);
+    if (this.#cleanup !== undefined) await this.#cleanup.wait(keys, operation);
     this.#requestedKeys = new KeySet(keys);
     const hadPrimary = this.#primary !== undefined;
-    let locked: readonly LockedKey[] = [];
+    let locked: LockedKey[] = [];
     try {
       let pendingTargets = targets;
-      if (options.locksOnlyIfExists && otherTargets.length > 0) {
+      if (options.locksOnlyIfExists && targets.length > 1) {
         // With lock_only_if_exists, lock one key at a time until one exists and becomes the primary.
         while (this.#primary === undefined && pendingTargets.length > 0) {
           locked = [...locked, ...await this.#lockBatch(pendingTargets.slice(0, 1), options, operation)];
@@ -312,7 +316,10 @@ export class PessimisticLocks {
         }
       }
       if (pendingTargets.length > 0) {
-        locked = [...locked, ...await this.#lockAll(pendingTargets, options, operation)];
+        const acquired = this.#needsOrder(pendingTargets, options)
+          ? await this.#lockInOrder(pendingTargets, options, operation)
+          : await this.#lockBatch(pendingTargets, options, operation);
+        locked = locked.length === 0 ? acquired : locked.concat(acquired);
       }
     } catch (error) {
       await this.#rollBackFailedCall(targets, error, operation);
@@ -321,21 +328,25 @@ export class PessimisticLocks {
     }
     for (const { key } of targets) this.#undetermined.delete(key);
     this.#record(locked, options);
-    return [...locked];
+    return locked;
   }
 
-  async #lockAll(
+  /**
+   * Ordered locking does not help in two cases. With a fixed forUpdateTs, waiting for a writer ends in a write
+   * conflict anyway. A statement retry already holds the locks of its previous run.
+   */
+  #needsOrder({ length }: readonly LockTarget[], options: LockCallOptions): boolean {
+    return length > 1 && length <= MAX_ORDERED_KEYS && options.isFair && !options.isShared &&
+      options.waitMs > 0 &&
+      options.forUpdateTs === undefined && (this.#statementLocks?.size ?? 0) === 0;
+  }
+
+  async #lockInOrder(
     targets: readonly LockTarget[],
     options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
-    const [first, second] = targets as [LockTarget, ...LockTarget[]];
-    // Ordered locking does not help in two cases. With a fixed forUpdateTs, waiting for a writer ends in a
-    // write conflict anyway. A statement retry already holds the locks of its previous run.
-    const isOrdered = options.isFair && !options.isShared && options.waitMs > 0 &&
-      options.forUpdateTs === undefined && (this.#statementLocks?.size ?? 0) === 0 &&
-      targets.length <= MAX_ORDERED_KEYS;
-    if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
+    const [first, second] = targets as [LockTarget, LockTarget];
     const waitUntil = this.#now() + options.waitMs;
     const { routing: { regions }, oracle, contendedLocks } = this.#txn.session;
     // After an orphaned lock is found, stop using no-wait batches. Single-key requests would pay a full
@@ -382,33 +393,45 @@ export class PessimisticLocks {
     const [first] = targets as [LockTarget];
     const choosesPrimary = this.#primary === undefined;
     if (choosesPrimary) this.#setPrimary(this.#statementLocks?.lastPrimaryIn(targets) ?? first.key);
-    const reused = new KeyMap<LockedKey>();
-    const otherTargets = targets.filter((target) => {
-      const reusedLock = this.#statementLocks?.reuse(target, options, this.#now());
-      if (reusedLock !== undefined) reused.set(target.key, reusedLock);
+    const reused: LockedKey[] = [];
+    const statementLocks = this.#statementLocks;
+    const otherTargets = statementLocks === undefined ? targets : targets.filter((target) => {
+      const reusedLock = statementLocks.reuse(target, options, this.#now());
+      if (reusedLock !== undefined) reused.push(reusedLock);
       return reusedLock === undefined;
     });
-    if (reused.size > 0) {
-      this.#txn.session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.size });
+    const { session } = this.#txn;
+    if (reused.length > 0) {
+      session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.length });
     }
-    if (otherTargets.length === 0) return [...reused.values()];
-    const send = (attempt: LockAttemptOptions): Promise<LockedKey[]> =>
-      this.#send(otherTargets, attempt, operation);
-    const locked = await retryOnConflict(this.#txn, options, { operation, send });
-    // An absent key was not locked, so it cannot be the primary.
-    if (choosesPrimary && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
-    return [...reused.values(), ...locked];
+    if (otherTargets.length === 0) return reused;
+    const waitUntil = options.waitMs === 0 ? undefined : this.#now() + options.waitMs;
+    // Retry write conflicts with a new forUpdateTs. If the caller fixed it, a newer version is an error.
+    for (let { recentTs } = options;; recentTs = undefined) {
+      const ts = options.forUpdateTs ?? recentTs ?? await session.oracle.timestamp(operation);
+      try {
+        const locked = await this.#send(otherTargets, { options, ts, waitUntil }, operation);
+        // An absent key was not locked, so it cannot be the primary.
+        if (choosesPrimary && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
+        return reused.length === 0 ? locked : reused.concat(locked);
+      } catch (error) {
+        if (!(error instanceof WriteConflictError)) throw error;
+        // In WakeUpModeNormal, TiKV wakes a waiter with a write conflict even if nothing was committed.
+        if (options.forUpdateTs !== undefined && error.conflictCommitTs > options.forUpdateTs) throw error;
+        await operation.backoffs.wait("txnLockFast", error);
+      }
+    }
   }
 
   async #send(
     targets: readonly LockTarget[],
-    options: LockAttemptOptions,
+    { options, ts, waitUntil }: LockAttempt,
     operation: Operation,
   ): Promise<LockedKey[]> {
     // TiKV never lowers the for_update_ts of a lock, and that of a fair pre-lock can be ahead of the TSO.
-    const isBehind = options.forUpdateTs < this.#forUpdateTs &&
+    const isBehind = ts < this.#forUpdateTs &&
       targets.some(({ key }) => this.isPreLocked(key));
-    const forUpdateTs = isBehind ? this.#forUpdateTs : options.forUpdateTs;
+    const forUpdateTs = isBehind ? this.#forUpdateTs : ts;
     const issued = this.#txn.session.oracle.waitUntilIssued?.(forUpdateTs as Timestamp, operation);
     if (issued !== undefined) await issued;
     this.#raiseForUpdateTs(forUpdateTs);
@@ -425,10 +448,11 @@ export class PessimisticLocks {
     // From here a request may be in flight, even after the call ends.
     for (const { key } of targets) this.#undetermined.add(key);
     const call: LockCall = {
-      ...options,
+      options,
       txn: this.#txn,
       primary,
       forUpdateTs,
+      waitUntil,
       isFirstLock,
       allowsConflict: options.isFair && targets.length === 1 && !options.isShared,
       onLocked: (key) => {
@@ -460,11 +484,11 @@ export class PessimisticLocks {
         if (!locked.has(key)) this.#undetermined.delete(key);
       }
     }
-    return targets.flatMap(({ key }) => locked.get(key) ?? []);
+    return targets.map(({ key }) => locked.get(key)).filter((lock) => lock !== undefined);
   }
 
   #record(locked: readonly LockedKey[], options: LockCallOptions): void {
-    const acquired = locked.filter(({ exists }) => !options.locksOnlyIfExists || exists === true);
+    const acquired = options.locksOnlyIfExists ? locked.filter(({ exists }) => exists === true) : locked;
     if (options.isPreLock === true) {
       for (const lock of acquired) (this.#preLocks ??= new KeyMap()).set(lock.target.key, lock);
       return;
@@ -554,6 +578,12 @@ export class PessimisticLocks {
   #formatKey(key: Uint8Array): string {
     return redactKey(key, this.#txn.session.settings.revealKeys);
   }
+}
+
+/** One attempt of a lock call. */
+interface LockAttempt extends Pick<LockCall, "options" | "waitUntil"> {
+  /** The for-update timestamp to request. */
+  readonly ts: bigint;
 }
 
 export interface HeldLock {

@@ -12,10 +12,11 @@ import {
 import { clampBackoffMs } from "../../async/operation/backoff.ts";
 import { noopObserver } from "../../observe/events.ts";
 import type { Operation } from "../../async/operation/operation.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { redactKey } from "../../bytes/redact.ts";
-import { TikvError, withContext, WriteConflictError } from "../../errors.ts";
-import { batchByBytes, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
+import { TikvError, withContext } from "../../errors.ts";
+import { batchByBytes, type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
 import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
@@ -71,13 +72,6 @@ export interface LockOwners {
   hasResolved: boolean;
 }
 
-/** The options of one attempt, with its timestamp and wait deadline. */
-export interface LockAttemptOptions extends LockCallOptions {
-  readonly forUpdateTs: bigint;
-  /** The end of the lock wait on the local clock; undefined for no-wait. */
-  readonly waitUntil: number | undefined;
-}
-
 export interface LockTarget {
   readonly key: Uint8Array;
   /** Assert that the key does not exist, for an insert. */
@@ -97,16 +91,13 @@ export interface LockedKey {
 }
 
 /** The state that all requests of one lock call share. */
-export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners" | "isPreLock"> {
+export interface LockCall {
+  readonly options: LockCallOptions;
   readonly txn: TxnContext;
   readonly primary: Uint8Array;
   readonly forUpdateTs: bigint;
   /** The end of the lock wait on the local clock; undefined for no-wait. */
   readonly waitUntil: number | undefined;
-  readonly returnsValues: boolean;
-  readonly checksExistence: boolean;
-  readonly locksOnlyIfExists: boolean;
-  readonly isShared: boolean;
   /** The transaction has no lock yet, so it cannot be part of a deadlock. */
   readonly isFirstLock: boolean;
   /** Use WakeUpModeForceLock, which locks the key despite a newer version and reports the conflict. */
@@ -122,77 +113,50 @@ export interface LockBatch {
   isRetry: boolean;
 }
 
-/**
- * Calls `send`, retrying write conflicts with a new forUpdateTs. If the caller fixed forUpdateTs, a newer
- * version is an error.
- */
-export async function retryOnConflict<T>(
-  { session }: Pick<TxnContext, "session">,
-  options: LockCallOptions,
-  { operation, send }: {
-    readonly operation: Operation;
-    readonly send: (options: LockAttemptOptions) => Promise<T>;
-  },
-): Promise<T> {
-  const { clock } = session.settings.environment;
-  const waitUntil = options.waitMs === 0 ? undefined : clock.now() + options.waitMs;
-  for (let { recentTs } = options;; recentTs = undefined) {
-    const forUpdateTs = options.forUpdateTs ?? recentTs ?? await session.oracle.timestamp(operation);
-    try {
-      return await send({ ...options, forUpdateTs, waitUntil });
-    } catch (error) {
-      if (!(error instanceof WriteConflictError)) throw error;
-      // In WakeUpModeNormal, TiKV wakes a waiter with a write conflict even if nothing was committed.
-      if (options.forUpdateTs !== undefined && error.conflictCommitTs > options.forUpdateTs) throw error;
-      await operation.backoffs.wait("txnLockFast", error);
-    }
-  }
-}
-
 /** Sends the batches of a lock call, the primary's first. */
 export async function sendLocks(
   call: LockCall,
   targets: readonly LockTarget[],
   operation: Operation,
 ): Promise<void> {
-  const { concurrency } = call.txn.session.routing;
-  const batches = await buildBatches(call, targets, { operation, isRetry: false });
-  const primaryIndex = batches.findIndex((batch) =>
-    batch.targets.some(({ key }) => equalBytes(key, call.primary))
-  );
-  // A resolver would roll back a secondary lock whose primary is missing.
-  const [first] = primaryIndex < 0 ? [] : batches.splice(primaryIndex, 1);
+  let batches = buildBatches(call, targets, { operation, isRetry: false });
+  if (isPromise(batches)) batches = await batches;
   let isBlocked = false;
-  const onBlocked = call.onBlocked && ((key: Uint8Array): void => {
+  const work = (batch: LockBatch, child: Operation) => lockBatch(call, { batch, onBlocked }, child);
+  const onBlocked = call.options.onBlocked && ((key: Uint8Array): void => {
     isBlocked = true;
-    call.onBlocked?.(key);
+    call.options.onBlocked?.(key);
   });
-  const trackedCall = onBlocked === undefined ? call : { ...call, onBlocked };
-  for (const phase of first === undefined ? [batches] : [[first], batches]) {
-    await runShards(phase, (batch, child) => lockBatch(trackedCall, batch, child), {
-      operation,
-      concurrency,
-    });
-    if (isBlocked) return;
-  }
+  const run = { operation, concurrency: call.txn.session.routing.concurrency };
+  const primaryIndex = batches.length === 1
+    ? -1
+    : batches.findIndex((batch) => batch.targets.some(({ key }) => equalBytes(key, call.primary)));
+  // A resolver would roll back a secondary lock whose primary is missing.
+  if (primaryIndex >= 0) await runShards(batches.splice(primaryIndex, 1), work, run);
+  if (!isBlocked) await runShards(batches, work, run);
 }
 
-/** Groups keys by region and size. */
-async function buildBatches(
+/** Groups keys by region and size. Returns a promise only if it must load a region. */
+function buildBatches(
   call: LockCall,
   targets: readonly LockTarget[],
   { operation, isRetry }: { readonly operation: Operation; readonly isRetry: boolean },
-): Promise<LockBatch[]> {
+): LockBatch[] | Promise<LockBatch[]> {
   const { routing: { regions }, settings } = call.txn.session;
   const batchBytes = settings.commitBatchBytes;
   const sizeOf = lockSizer(call.primary, { batchBytes, settings });
-  const batches = await shardItems(targets, {
+  const shards = shardItems(targets, {
     regions,
     operation,
     keyOf: ({ key }) => key,
     toBatches: (items) => batchByBytes(items, sizeOf, batchBytes),
   });
-  return batches.map(({ region, items }) => ({ region, targets: items, isRetry }));
+  const toBatch = ({ region, items }: ItemsShard<LockTarget>): LockBatch => ({
+    region,
+    targets: items,
+    isRetry,
+  });
+  return isPromise(shards) ? shards.then((loaded) => loaded.map(toBatch)) : shards.map(toBatch);
 }
 
 /** The locks that have blocked a batch. */
@@ -209,38 +173,10 @@ interface Blockers {
 /** Locks the keys of a batch. Returns replacement batches if it must be regrouped. */
 async function lockBatch(
   call: LockCall,
-  batch: LockBatch,
+  { batch, onBlocked }: Pick<LockCallOptions, "onBlocked"> & { readonly batch: LockBatch },
   operation: Operation,
 ): Promise<LockBatch[] | undefined> {
-  const blockers: Blockers = {
-    startTs: call.owners?.startTs ?? new Set(),
-    blocker: undefined,
-    watch: call.txn.locks.lockWaits.watch(call.txn.startTs),
-  };
-  try {
-    return await lockUntilDone(call, { batch, blockers }, operation);
-  } catch (error) {
-    const { blocker } = blockers;
-    const { deadline } = operation;
-    if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
-    // Report the blocking lock, which explains the timeout better than the last error.
-    const keyText = redactKey(blocker.key, call.txn.session.settings.revealKeys);
-    const timeoutError = deadline.timeoutError(
-      `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`,
-      error,
-    );
-    throw withContext(timeoutError, { waits: operation.backoffs.waits() });
-  } finally {
-    blockers.watch.done();
-  }
-}
-
-async function lockUntilDone(
-  call: LockCall,
-  { batch, blockers }: { readonly batch: LockBatch; readonly blockers: Blockers },
-  operation: Operation,
-): Promise<LockBatch[] | undefined> {
-  const { session, context } = call.txn;
+  const { session, context, locks, startTs } = call.txn;
   const lateHandler: LateResponseHandler = {
     // Stop awaiting a late response after the lock TTL: by then, other transactions can resolve any lock that
     // it acquired.
@@ -249,34 +185,55 @@ async function lockUntilDone(
   };
   // PessimisticLock is idempotent: a retry finds the transaction's own lock.
   const sender = idempotentSender(session.routing.sender);
-  for (;;) {
-    operation.deadline.throwIfExpired("lock keys");
-    const body = lockBody(call, batch, waitMsOf(call, blockers, operation));
-    const options = { context, isRetry: batch.isRetry, lateHandler };
-    const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
-    const attempts = operation.attempts;
-    const sentAt = operation.environment.clock.now();
-    let response: PessimisticLockResponse | typeof STALE;
-    try {
-      response = await sender.send(batch.region, request, operation);
-    } catch (error) {
-      const halves = splitInHalf({ region: batch.region, items: batch.targets }, error);
-      // The response was too large. The locks are acquired, and smaller requests return their values.
-      operation.clearUndetermined();
-      return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));
+  let blockers: Blockers | undefined;
+  try {
+    for (;;) {
+      operation.deadline.throwIfExpired("lock keys");
+      const body = lockBody(call, batch, waitMsOf(call, blockers?.ttlMs, operation));
+      const options = { context, isRetry: batch.isRetry, lateHandler };
+      const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
+      const attempts = operation.attempts;
+      const sentAt = operation.environment.clock.now();
+      let response: PessimisticLockResponse | typeof STALE;
+      try {
+        response = await sender.send(batch.region, request, operation);
+      } catch (error) {
+        const halves = splitInHalf({ region: batch.region, items: batch.targets }, error);
+        // The response was too large. The locks are acquired, and smaller requests return their values.
+        operation.clearUndetermined();
+        return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));
+      }
+      if (response === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });
+      if (operation.attempts > attempts + 1) batch.isRetry = true;
+      if (response.errors.length === 0 && !hasFailed(response)) {
+        handleLocked(call, batch, response);
+        return undefined;
+      }
+      blockers ??= {
+        startTs: call.options.owners?.startTs ?? new Set(),
+        blocker: undefined,
+        watch: locks.lockWaits.watch(startTs),
+      };
+      const blocker = response.errors[0]?.locked ?? response.errors[0]?.conflict;
+      if (onBlocked !== undefined && blocker !== undefined) {
+        if ("lockVersion" in blocker) blockers.startTs.add(blocker.lockVersion);
+        return void onBlocked(blocker.key);
+      }
+      await handleKeyErrors(call, { batch, blockers, errors: response.errors, sentAt }, operation);
     }
-    if (response === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });
-    if (operation.attempts > attempts + 1) batch.isRetry = true;
-    if (response.errors.length === 0 && !hasFailed(response)) {
-      handleLocked(call, batch, response);
-      return undefined;
-    }
-    const blocker = response.errors[0]?.locked ?? response.errors[0]?.conflict;
-    if (call.onBlocked !== undefined && blocker !== undefined) {
-      if ("lockVersion" in blocker) blockers.startTs.add(blocker.lockVersion);
-      return void call.onBlocked(blocker.key);
-    }
-    await handleKeyErrors(call, { batch, blockers, errors: response.errors, sentAt }, operation);
+  } catch (error) {
+    const blocker = blockers?.blocker;
+    const { deadline } = operation;
+    if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
+    // Report the blocking lock, which explains the timeout better than the last error.
+    const keyText = redactKey(blocker.key, session.settings.revealKeys);
+    const timeoutError = deadline.timeoutError(
+      `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`,
+      error,
+    );
+    throw withContext(timeoutError, { waits: operation.backoffs.waits() });
+  } finally {
+    blockers?.watch.done();
   }
 }
 
@@ -292,7 +249,7 @@ function hasFailed({ results }: PessimisticLockResponse): boolean {
 }
 
 function handleLocked(call: LockCall, { targets }: LockBatch, response: PessimisticLockResponse): void {
-  const { returnsValues, checksExistence, forUpdateTs } = call;
+  const { options: { returnsValues, checksExistence }, forUpdateTs } = call;
   // A store without fair locking ignores the wake-up mode and returns no `results`.
   const isFair = call.allowsConflict && response.results.length > 0;
   const { observe } = call.txn.session.settings;
@@ -350,7 +307,7 @@ async function handleKeyErrors(
   },
   operation: Operation,
 ): Promise<void> {
-  const { txn, waitUntil } = call;
+  const { txn, waitUntil, options } = call;
   const { clock } = txn.session.settings.environment;
   const locks: LockInfo[] = [];
   for (const error of errors) {
@@ -372,7 +329,7 @@ async function handleKeyErrors(
     { startTs: 0n, context: txn.context, releasesRegion: true, resolvesRegion },
     operation,
   );
-  if (remainingTtlMs === 0 && call.owners !== undefined) call.owners.hasResolved = true;
+  if (remainingTtlMs === 0 && options.owners !== undefined) options.owners.hasResolved = true;
   blockers.ttlMs = remainingTtlMs || undefined;
   if (remainingTtlMs === 0) return;
   const [blocker] = locks;
@@ -381,7 +338,7 @@ async function handleKeyErrors(
   }
   if (waitUntil === undefined) throw lockWaitError(txn, blocker, "lock waiting is disabled");
   if (clock.now() >= waitUntil) throw lockWaitError(txn, blocker, "lock wait timed out");
-  if (call.isPreLock !== true) txn.onLockWait?.();
+  if (options.isPreLock !== true) txn.onLockWait?.();
   // Back off only if TiKV did not wait. Otherwise rejoin its queue immediately, to keep the position.
   if (remainingTtlMs === undefined && clock.now() - sentAt < ACTIVE_LOCK_BACKOFF_MS) {
     await operation.backoffs.wait("txnLockFast", lockWaitError(txn, blocker, "the holder is still active"), {
@@ -394,7 +351,7 @@ async function handleKeyErrors(
 /** Returns the request's `wait_timeout`; negative for no-wait. */
 function waitMsOf(
   { txn, waitUntil }: LockCall,
-  { ttlMs = Infinity }: Blockers,
+  blockerTtlMs: number | undefined,
   { deadline }: Operation,
 ): bigint {
   const { clock } = txn.session.settings.environment;
@@ -402,7 +359,7 @@ function waitMsOf(
   const maxWaitMs = Math.min(
     waitUntil - clock.now(),
     MAX_STORE_WAIT_MS,
-    Math.max(ttlMs, ACTIVE_LOCK_BACKOFF_MS),
+    Math.max(blockerTtlMs ?? Infinity, ACTIVE_LOCK_BACKOFF_MS),
   );
   const availableMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
   // Leave time before the deadline to receive the lock's owner and retry once.
@@ -413,10 +370,10 @@ function waitMsOf(
 
 /** Builds a PessimisticLockRequest. A negative `waitMs` means no-wait. */
 export function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): PessimisticLockBody {
-  const { txn, forUpdateTs, isShared } = call;
+  const { txn, forUpdateTs, options } = call;
   return {
     mutations: targets.map(({ key, shouldNotExist }) => ({
-      op: isShared ? Op.SharedPessimisticLock : Op.PessimisticLock,
+      op: options.isShared ? Op.SharedPessimisticLock : Op.PessimisticLock,
       key,
       assertion: shouldNotExist ? Assertion.NotExist : Assertion.None,
     })),
@@ -427,9 +384,9 @@ export function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint)
     forUpdateTs,
     isFirstLock: call.isFirstLock,
     waitTimeout: waitMs,
-    returnValues: call.returnsValues,
-    checkExistence: call.checksExistence,
-    lockOnlyIfExists: call.locksOnlyIfExists,
+    returnValues: options.returnsValues,
+    checkExistence: options.checksExistence,
+    lockOnlyIfExists: options.locksOnlyIfExists,
     // The prewrite inherits min_commit_ts, and readers can push any nonzero value. A serializable commit must
     // not be pushed, so it uses 0.
     minCommitTs: txn.isSerializable === true

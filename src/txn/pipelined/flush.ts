@@ -24,7 +24,7 @@ import { assertionOf, type CommitMutation, mutationOpOf } from "../commit/commit
 import { mutationBody } from "../commit/prewrite.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnContext } from "../context.ts";
-import { COMMIT_LIMITS, lockSizer } from "../commit/limits.ts";
+import { commitLimitsOf, lockSizer } from "../commit/limits.ts";
 import { expandSharedLock, type LockWaitHandle } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { lockConflictError, lockWaitError, toWriteError } from "../locks/write_error.ts";
@@ -54,7 +54,7 @@ export interface FlushOptions {
 export async function flushWrites(flush: FlushOptions, operation: Operation): Promise<void> {
   const { session } = flush.txn;
   const { regions, sender } = session.routing;
-  const { batchBytes } = { ...COMMIT_LIMITS, ...session.limits };
+  const { batchBytes } = commitLimitsOf(session);
   // Flush is idempotent: TiKV ignores a repeated generation (`GenerationOutOfOrder`).
   const retryingSender = idempotentSender(sender);
   const sizeOf = lockSizer(flush.primary, { batchBytes, settings: session.settings });

@@ -29,11 +29,14 @@ export class PipelinedSource implements SnapshotSource {
     this.#snapshot = snapshot;
   }
 
-  async get(key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined> {
+  async getVersioned(
+    key: Uint8Array,
+    operation: Operation,
+  ): Promise<{ readonly value: Uint8Array } | undefined> {
     const flushedValues = await this.#pipeline.read([key], operation);
     const value = flushedValues.get(key);
-    if (value !== undefined) return value.length === 0 ? undefined : value;
-    return await this.#snapshot.get(key, operation);
+    if (value !== undefined) return value.length === 0 ? undefined : { value };
+    return await this.#snapshot.getVersioned(key, operation);
   }
 
   async batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>> {

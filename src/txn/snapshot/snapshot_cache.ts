@@ -146,14 +146,18 @@ export class SnapshotCache {
     const { length } = bytes;
     if (length > MAX_SHARED_BYTES || IS_ALLOCATION_CHEAP) return copyBytes(bytes);
     if (length > this.#block.length - this.#blockOffset) {
-      this.#block = new Uint8Array(Math.max(length, Math.min(pendingBytes, BLOCK_BYTES)));
+      const size = Math.max(length, Math.min(pendingBytes, BLOCK_BYTES));
+      // Only the first block is pooled, because it retains memory that the limit does not count.
+      this.#block = this.#block === EMPTY
+        ? pooledArray(Math.max(size, MAX_SHARED_BYTES))
+        : new Uint8Array(size);
       this.#blockOffset = 0;
     }
     const block = this.#block;
     const offset = this.#blockOffset;
     this.#blockOffset = offset + length;
     copyInto(block, offset, bytes);
-    return new Uint8Array(block.buffer, offset, length);
+    return block.subarray(offset, offset + length);
   }
 }
 

@@ -5,13 +5,11 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
-import { LazyBatcher, sendToCached, sendToKey } from "../../plan/dispatch.ts";
+import { LazyBatcher, sendToKey } from "../../plan/dispatch.ts";
 import { type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
-import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { BatchGetResponse } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import type { BodyOf, ResponseOf } from "../../rpc/commands/table.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { ReadHints, SnapshotContext } from "./snapshot_context.ts";
 import type { VersionedBytes } from "./snapshot_cache.ts";
@@ -22,7 +20,7 @@ export async function getFromStore(
   key: Uint8Array,
   { operation, needsCommitTs }: { readonly operation: Operation; readonly needsCommitTs: boolean },
 ): Promise<VersionedBytes | undefined> {
-  const { sender } = snapshot.deps.session.routing;
+  const { routing } = snapshot.deps.session;
   const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
   const { resolved } = snapshot;
   let resolver: ReadLockResolver | undefined;
@@ -30,11 +28,11 @@ export async function getFromStore(
     for (;;) {
       const isLockRetry = resolver !== undefined;
       const attempt = { isFirst: !isLockRetry, resolved, keys: 1, isLockRetry };
-      const request = sender.request(COMMANDS.KvGet, body, snapshot.requestOptions(attempt));
+      const request = routing.sender.request(COMMANDS.KvGet, body, snapshot.requestOptions(attempt));
       const response = await snapshot.record(
         request,
         operation,
-        () => send(snapshot, key, { request, operation }),
+        () => sendToKey(routing, key, { request, operation }),
       );
       if (response.error === undefined) {
         // An empty value counts as existing: other clients may write one.
@@ -58,19 +56,6 @@ function toVersionedBytes(
   if (!needsCommitTs) return { value, commitTs: 0n };
   if (commitTs !== 0n) return { value, commitTs };
   throw new TikvError("unsupported", "Commit timestamp is unavailable: the store did not return it");
-}
-
-async function send(
-  { deps }: SnapshotContext,
-  key: Uint8Array,
-  { request, operation }: {
-    readonly request: RegionRequest<BodyOf<"KvGet">, ResponseOf<"KvGet">>;
-    readonly operation: Operation;
-  },
-): Promise<ResponseOf<"KvGet">> {
-  const { routing } = deps.session;
-  const response = await sendToCached(routing, key, request, operation);
-  return response === STALE ? await sendToKey(routing, key, { request, operation }) : response;
 }
 
 interface KeyBatch extends ItemsShard<Uint8Array> {

@@ -31,10 +31,6 @@ export class SnapshotReads extends SnapshotContext {
       : new SnapshotCache(settings.cacheBytes);
   }
 
-  async get(key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined> {
-    return (await this.getVersioned(key, operation))?.value;
-  }
-
   /** Omits missing keys. */
   async batchGet(
     keys: readonly Uint8Array[],

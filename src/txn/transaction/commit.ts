@@ -3,20 +3,15 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { attachToJson } from "../../bytes/json_form.ts";
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { kindOf } from "../../errors.ts";
 import { noopObserver } from "../../observe/events.ts";
 import { commitPipelined, commitTransaction } from "../commit/committer.ts";
-import {
-  type CommitMutation,
-  CommitState,
-  type CommitterOptions,
-  type CommitWait,
-} from "../commit/commit_state.ts";
+import { type CommitMutation, CommitState, type CommitWait } from "../commit/commit_state.ts";
+import type { Latches, LatchGuard } from "../commit/latches.ts";
 import { confirmLockValues } from "../contention/pre_locks.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
-import { createValidator, type OnReserved, planCommit, type TxnCommitPlan } from "./plan.ts";
+import { createValidator, planCommit, type TxnCommitPlan } from "./plan.ts";
 import { invokeCallback } from "../context.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import type { CommitInfo } from "./options.ts";
@@ -24,65 +19,61 @@ import type { SnapshotSource } from "./source.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { measureStep } from "./instrument.ts";
 
-export interface CommitContext {
-  readonly data: TransactionData;
+/** The transaction that is being committed. */
+export interface CommitContext extends TransactionData {
   readonly commitWait: CommitWait | undefined;
   /** Starts the TTL heartbeat of the primary lock. */
-  readonly keepAlive: (primary: Uint8Array, options: KeepAliveOptions) => void;
+  keepAlive(primary: Uint8Array, options: KeepAliveOptions): void;
   /** Called when the committer starts; from then on the committer is responsible for cleanup. */
-  readonly onStart: (commitState: CommitState) => void;
+  onCommitStart(commitState: CommitState): void;
 }
 
-export function commitWrites(context: CommitContext, operation: Operation): Promise<CommitResult> {
-  if (context.data.buffer.versionstamped.length === 0) return planAndCommit(context, operation);
-  let release: (() => void) | undefined;
-  return planAndCommit(context, operation, (end) => release = end).finally(() => release?.());
-}
-
-async function planAndCommit(
-  context: CommitContext,
-  operation: Operation,
-  onReserved?: OnReserved,
-): Promise<CommitResult> {
-  const { data, onStart } = context;
-  const { txn, settings, locks, reads, pipeline } = data;
+export async function commitWrites(data: CommitContext, operation: Operation): Promise<CommitResult> {
+  const { txn, settings, locks, pipeline } = data;
   if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.needsFlush)) {
-    return await commitPipeline(context, pipeline, operation);
+    return await commitPipeline(data, pipeline, operation);
   }
   if (data.guards !== undefined) await data.guards.check(data.buffer, storedValueReader(data), operation);
   const isContended = await data.hooks?.beforeCommit(data, operation);
-  const plan = await planCommit(data, operation, { isContended, onReserved });
-  if (plan === undefined) {
-    if (reads.lockValues.length > 0) await confirmLockValues(data, operation);
-    // Validate even without writes: locking reads and `current` statements may have read at different
-    // timestamps.
-    await createValidator(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
-    if (locks.mayHold) await locks.rollBack(operation.fork({ isolatesUndetermined: true }));
-    return { commitTs: undefined, path: "none" };
+  let endReservation: (() => void) | undefined;
+  let latchGuard: LatchGuard | undefined;
+  let commitState: CommitState | undefined;
+  try {
+    const plan = await planCommit(data, operation, {
+      isContended,
+      onReserved: (end) => endReservation = end,
+    });
+    if (plan === undefined) return await commitNothing(data, operation);
+    const { mutations } = plan;
+    // A transaction with pessimistic locks skips the latches, since its locks already exclude other writers.
+    const latches = data.locksWrites ? undefined : txn.session.latches;
+    if (latches !== undefined) latchGuard = await acquireLatches(data, { latches, mutations }, operation);
+    commitState = startCommit(data, plan, isContended);
+    settings.details?.addMutations(mutations.length, commitState.sizeBytes);
+    const result = await commitTransaction(commitState, operation);
+    locks.rollBackUndetermined("committed");
+    reportCommit(data, { commitState, commitTs: result.commitTs, error: undefined }, operation);
+    latchGuard?.release(result.commitTs, checkOnlyKeys(mutations));
+    return attachToJson(result);
+  } catch (error) {
+    if (commitState !== undefined) reportCommit(data, { commitState, commitTs: undefined, error }, operation);
+    throw error;
+  } finally {
+    // A failed or undetermined commit records no commit timestamp in the latches.
+    latchGuard?.release();
+    endReservation?.();
   }
-  const { mutations } = plan;
-  return await commitWithLatches(data, { ...NO_PRETENURE, mutations, operation }, async () => {
-    const commitState = new CommitState(toCommitterOptions(context, plan, isContended));
-    onStart(commitState);
-    // The commit timestamp must exceed every read timestamp, even if the commit skips the TSO request.
-    commitState.raiseMinCommitTs(reads.maxReadTs + 1n);
-    const size = { keys: mutations.length, sizeBytes: commitState.sizeBytes };
-    settings.details?.addMutations(size.keys, size.sizeBytes);
-    const onCommit = { name: "onCommit", callback: settings.onCommit };
-    try {
-      const { commitTs, path } = await commitTransaction(commitState, operation);
-      locks.rollBackUndetermined("committed");
-      emitCommit(commitState, operation, { ...size, error: undefined });
-      if (settings.onCommit) {
-        invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
-      }
-      return attachToJson({ commitTs, path });
-    } catch (error) {
-      emitCommit(commitState, operation, { ...size, error });
-      invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs: undefined, error }));
-      throw error;
-    }
-  });
+}
+
+/** Ends a transaction that has no mutations. */
+async function commitNothing(data: TransactionData, operation: Operation): Promise<CommitResult> {
+  const { txn, locks, reads } = data;
+  if (reads.lockValues.length > 0) await confirmLockValues(data, operation);
+  // Validate even without writes: locking reads and `current` statements may have read at different
+  // timestamps.
+  await createValidator(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
+  if (locks.mayHold) await locks.rollBack(operation.fork({ isolatesUndetermined: true }));
+  return { commitTs: undefined, path: "none" };
 }
 
 function storedValueReader({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
@@ -94,17 +85,16 @@ function storedValueReader({ reads }: TransactionData): Pick<SnapshotSource, "ba
 
 /** Commits a pipelined transaction: flushes the remaining writes, then commits the primary. */
 async function commitPipeline(
-  context: CommitContext,
+  data: CommitContext,
   pipeline: Pipeline,
   operation: Operation,
 ): Promise<CommitResult> {
-  const { txn, settings, reads } = context.data;
-  const onCommit = { name: "onCommit", callback: settings.onCommit };
+  const { txn, settings } = data;
   let commitState: CommitState | undefined;
   try {
     const primary = await pipeline.finish(operation);
     if (primary === undefined) return { commitTs: undefined, path: "none" };
-    commitState = new CommitState(toCommitterOptions(context, {
+    commitState = startCommit(data, {
       mutations: [primary],
       primary: primary.key,
       canUseAsyncCommit: false,
@@ -112,24 +102,71 @@ async function commitPipeline(
       stashedError: undefined,
       lockInserts: undefined,
       validate: undefined,
-    }));
-    context.onStart(commitState);
-    commitState.raiseMinCommitTs(reads.maxReadTs + 1n);
+    });
     settings.details?.addMutations(pipeline.keyCount, pipeline.sizeBytes);
     const commitTs = await commitPipelined(commitState, pipeline, operation);
-    emitCommit(commitState, operation, { ...sizeOf(pipeline), error: undefined });
-    invokeCallback(txn, onCommit, toCommitInfo(commitState, { commitTs, error: undefined }));
+    reportCommit(data, { commitState, commitTs, error: undefined, pipeline }, operation);
     return attachToJson({ commitTs, path: "2pc" });
   } catch (error) {
     const failure = { commitTs: undefined, error };
-    if (commitState !== undefined) emitCommit(commitState, operation, { ...sizeOf(pipeline), error });
-    invokeCallback(
-      txn,
-      onCommit,
-      commitState === undefined ? flushFailureInfo(txn, failure) : toCommitInfo(commitState, failure),
-    );
+    if (commitState !== undefined) reportCommit(data, { ...failure, commitState, pipeline }, operation);
+    else {invokeCallback(
+        txn,
+        { name: "onCommit", callback: settings.onCommit },
+        flushFailureInfo(txn, failure),
+      );}
     throw error;
   }
+}
+
+/** Creates the committer's state, and hands the cleanup over to it. */
+function startCommit(data: CommitContext, plan: TxnCommitPlan, isContended?: boolean): CommitState {
+  const { txn, settings, locks, reads, locksWrites } = data;
+  const { primary } = plan;
+  const commitState = new CommitState({
+    txn,
+    mutations: plan.mutations,
+    primary,
+    canUseAsyncCommit: plan.canUseAsyncCommit,
+    canUseOnePc: plan.canUseOnePc,
+    stashedError: plan.stashedError,
+    lockInserts: plan.lockInserts,
+    validate: plan.validate,
+    stamp: plan.stamp,
+    isPessimistic: locksWrites,
+    forUpdateTs: locksWrites ? locks.forUpdateTs : 0n,
+    readTs: reads.ts,
+    held: locks.held,
+    assertionLevel: settings.assertionLevel,
+    isCausal: settings.isCausal,
+    commitWait: data.commitWait,
+    acceptsCommitTs: settings.acceptsCommitTs,
+    checkSchema: settings.checkSchema,
+    noWait: settings.noWait,
+    abortOnLockWait: settings.abortOnLockWait,
+    isContended,
+    keepAlive: (options) => data.keepAlive(primary, options),
+  });
+  data.onCommitStart(commitState);
+  // The commit timestamp must exceed every read timestamp, even if the commit skips the TSO request.
+  commitState.raiseMinCommitTs(reads.maxReadTs + 1n);
+  return commitState;
+}
+
+interface CommitReport extends Pick<CommitInfo, "commitTs" | "error"> {
+  readonly commitState: CommitState;
+  /** Set if the transaction has flushed writes, which the committer's mutations omit. */
+  readonly pipeline?: Pipeline | undefined;
+}
+
+/** Emits the `commit` event and calls `onCommit`. */
+function reportCommit(
+  { txn, settings: { onCommit: callback } }: TransactionData,
+  report: CommitReport,
+  operation: Operation,
+): void {
+  emitCommit(report, operation);
+  if (callback !== undefined) invokeCallback(txn, { name: "onCommit", callback }, toCommitInfo(report));
 }
 
 function countAssertions(
@@ -139,19 +176,7 @@ function countAssertions(
   return mutations.reduce((count, { assertion }) => assertion === expected ? count + 1 : count, 0);
 }
 
-function sizeOf({ keyCount, sizeBytes }: Pipeline): { readonly keys: number; readonly sizeBytes: number } {
-  return { keys: keyCount, sizeBytes };
-}
-
-function emitCommit(
-  commitState: CommitState,
-  operation: Operation,
-  { error, keys, sizeBytes }: {
-    readonly error: unknown;
-    readonly keys: number;
-    readonly sizeBytes: number;
-  },
-): void {
+function emitCommit({ commitState, error, pipeline }: CommitReport, operation: Operation): void {
   const { txn: { startTs, session }, mutations, canUseOnePc } = commitState.options;
   const { observe } = session.settings;
   if (observe === noopObserver) return;
@@ -162,8 +187,8 @@ function emitCommit(
     path,
     hasOnePcFallback: canUseOnePc && path !== "1pc",
     error: error === undefined ? undefined : kindOf(error),
-    keys,
-    sizeBytes,
+    keys: pipeline?.keyCount ?? mutations.length,
+    sizeBytes: (pipeline ?? commitState).sizeBytes,
     regions,
     asserted: [countAssertions(mutations, "exists"), countAssertions(mutations, "not-exists")],
     waits: operation.waits,
@@ -187,36 +212,7 @@ function flushFailureInfo(
   });
 }
 
-function toCommitterOptions(
-  { data, commitWait, keepAlive }: CommitContext,
-  plan: TxnCommitPlan,
-  isContended?: boolean,
-): CommitterOptions {
-  const { txn, settings, locks, reads, locksWrites } = data;
-  const { isCausal, acceptsCommitTs, checkSchema, noWait, abortOnLockWait, assertionLevel } = settings;
-  return {
-    ...plan,
-    txn,
-    isPessimistic: locksWrites,
-    forUpdateTs: locksWrites ? locks.forUpdateTs : 0n,
-    readTs: reads.ts,
-    held: locks.held,
-    assertionLevel,
-    isCausal,
-    commitWait,
-    acceptsCommitTs,
-    checkSchema,
-    noWait,
-    abortOnLockWait,
-    isContended,
-    keepAlive: (options) => keepAlive(plan.primary, options),
-  };
-}
-
-function toCommitInfo(
-  commitState: CommitState,
-  { commitTs, error }: Pick<CommitInfo, "commitTs" | "error">,
-): CommitInfo {
+function toCommitInfo({ commitState, commitTs, error }: CommitReport): CommitInfo {
   const { txn, canUseAsyncCommit, canUseOnePc } = commitState.options;
   const { path, lag } = commitState;
   return attachToJson({
@@ -230,42 +226,24 @@ function toCommitInfo(
   });
 }
 
-/**
- * Commits under the client's local latches, if enabled. A transaction with pessimistic locks skips them,
- * since its locks already exclude other writers.
- */
-async function commitWithLatches(
-  data: TransactionData,
-  { mutations, operation }: {
-    readonly mutations: readonly CommitMutation[];
-    readonly operation: Operation;
-  },
-  commit: () => Promise<CommitResult>,
-): Promise<CommitResult> {
-  const { session, startTs } = data.txn;
-  const { latches, closing, settings } = session;
-  if (latches === undefined || data.locksWrites) return await commit();
-  const { details } = data.settings;
-  const { observe, environment: { clock } } = settings;
+/** Waits for the client's local latches on the keys. */
+async function acquireLatches(
+  { txn: { session, startTs }, settings: { details } }: TransactionData,
+  { latches, mutations }: { readonly latches: Latches; readonly mutations: readonly CommitMutation[] },
+  operation: Operation,
+): Promise<LatchGuard> {
+  const { observe, environment: { clock }, revealKeys } = session.settings;
   const startedAt = clock.now();
+  const deadline = operation.deadline.withSignal(session.closing);
   const latchGuard = await measureStep(
     { details, session },
     { step: "latch" },
-    () =>
-      latches.acquire(mutations.map(({ key }) => key), {
-        startTs,
-        deadline: operation.deadline.withSignal(closing),
-        revealKeys: settings.revealKeys,
-      }),
+    () => latches.acquire(mutations.map(({ key }) => key), { startTs, deadline, revealKeys }),
   );
   observe({ type: "latch", waitMs: clock.now() - startedAt });
-  try {
-    const result = await commit();
-    const checkOnlyKeys = mutations.filter(({ op }) => op === "check-not-exists").map(({ key }) => key);
-    latchGuard.release(result.commitTs, new KeySet(checkOnlyKeys));
-    return result;
-  } finally {
-    // A failed or undetermined commit records no commit timestamp in the latches.
-    latchGuard.release();
-  }
+  return latchGuard;
+}
+
+function checkOnlyKeys(mutations: readonly CommitMutation[]): KeySet {
+  return new KeySet(mutations.filter(({ op }) => op === "check-not-exists").map(({ key }) => key));
 }

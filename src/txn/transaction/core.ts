@@ -14,7 +14,6 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { TikvError } from "../../errors.ts";
 import { observeCall, runOperation, spanFor } from "../../observe/lifecycle.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
@@ -23,7 +22,7 @@ import { WriteBuffer } from "../buffer/buffer.ts";
 import { startInBackground } from "../background.ts";
 import type { CommitState, CommitWait } from "../commit/commit_state.ts";
 import { invokeCallback, type TxnContext } from "../context.ts";
-import { Heartbeat } from "../heartbeat.ts";
+import { Heartbeat, type KeepAliveOptions } from "../heartbeat.ts";
 import type { FlagChange } from "../buffer/key_flags.ts";
 import { measureStep } from "./instrument.ts";
 import { type HeldLock, PessimisticLocks } from "../pessimistic/pessimistic.ts";
@@ -34,7 +33,8 @@ import type { ValidationSource } from "../serializable/validation.ts";
 import * as states from "./state.ts";
 import { notActiveError, type TransactionState } from "./state.ts";
 import { type CommitContext, commitWrites } from "./commit.ts";
-import type { AttemptHooks, CommitResult, TransactionData } from "./data.ts";
+import type { AttemptHooks, CommitResult } from "./data.ts";
+import { type TrackedCall, TransactionCalls } from "./calls.ts";
 import type { TransactionStep } from "./details.ts";
 import { confirmLockValues } from "../contention/pre_locks.ts";
 import { TransactionReads } from "./reads.ts";
@@ -54,7 +54,7 @@ export interface TransactionCoreOptions {
 }
 
 /** Owns a transaction's state machine (see `state.ts`) and releases its resources when it ends. */
-export class TransactionCore implements TransactionData {
+export class TransactionCore implements CommitContext {
   readonly txn: TxnContext;
   readonly settings: TxnSettings;
   readonly buffer: WriteBuffer;
@@ -90,7 +90,9 @@ export class TransactionCore implements TransactionData {
     this.validationSource = validationSource;
     const { limits, onMemoryChange } = settings;
     this.buffer = new WriteBuffer({
-      ...limits,
+      maxEntryBytes: limits.maxEntryBytes,
+      maxTotalBytes: limits.maxTotalBytes,
+      maxKeys: limits.maxKeys,
       hint: bufferFullHint(settings),
       onMemoryChange: onMemoryChange &&
         (() => invokeCallback(txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes)),
@@ -103,7 +105,6 @@ export class TransactionCore implements TransactionData {
       onHeld: (key, lock) => this.buffer.updateFlags(key, lockFlagChanges(lock)),
     });
     this.reads = new TransactionReads({
-      ...NO_PRETENURE,
       txn,
       locks: this.locks,
       readTs,
@@ -190,8 +191,8 @@ export class TransactionCore implements TransactionData {
     });
   }
 
-  /** Runs an async call as an operation with the transaction's defaults. */
-  async run<T>(
+  /** Runs an async call as an operation with the transaction's defaults. Throws if the transaction has ended. */
+  run<T>(
     name: string,
     options: CallOptions | undefined,
     work: (operation: Operation) => Promise<T>,
@@ -199,13 +200,13 @@ export class TransactionCore implements TransactionData {
     this.assertActive(name);
     this.#rollBackOnClose();
     const start = { name, options, defaults: this.defaults };
-    return await runOperation(this.txn.session, start, work);
+    return runOperation(this.txn.session, start, work);
   }
 
   /** Runs a foreground step and records its duration in `details`. */
   measured<T>(step: TransactionStep, operation: Operation, work: () => Promise<T>): Promise<T> {
     const { details } = this.settings;
-    return measureStep({ details, session: this.txn.session }, { ...NO_PRETENURE, step, operation }, work);
+    return measureStep({ details, session: this.txn.session }, { step, operation }, work);
   }
 
   /** Runs the step that acquires pre-locks. */
@@ -221,6 +222,18 @@ export class TransactionCore implements TransactionData {
   /** Registers a check of the stored value, which runs before the key's write is sent. */
   guard(key: Uint8Array, guard: WriteGuard): void {
     (this.#guards ??= new WriteGuards()).add(key, guard);
+  }
+
+  get commitWait(): CommitWait | undefined {
+    return this.#commitWait;
+  }
+
+  keepAlive(primary: Uint8Array, options: KeepAliveOptions): void {
+    this.#heartbeat.start(primary, options);
+  }
+
+  onCommitStart(commitState: CommitState): void {
+    this.#commitState = commitState;
   }
 
   /** Raises the commit-wait timestamp. `timeoutMs`, if given, replaces the previous timeout. */
@@ -246,20 +259,19 @@ export class TransactionCore implements TransactionData {
    */
   async finish(operation: Operation): Promise<void> {
     this.#calls.detach();
-    if (this.#commitResult === undefined && this.#rollback !== undefined) {
-      await this.#rollback;
-      return await confirmLockValues(this, operation);
+    if (this.#commitResult !== undefined) return void await this.#commitResult;
+    if (this.#rollback !== undefined) {
+      return await this.#rollback.then(() => confirmLockValues(this, operation));
     }
-    await (this.#commitResult ??
-      this.#startCommit((work) => {
-        const commit = () => work(operation);
-        const runInSpan = spanFor(this.txn.session, "txn.commit");
-        return observeCall(
-          this.txn.session,
-          "txn.commit",
-          runInSpan === undefined ? commit : () => runInSpan(commit),
-        );
-      }));
+    await this.#startCommit((work) => {
+      const commit = () => work(operation);
+      const runInSpan = spanFor(this.txn.session, "txn.commit");
+      return observeCall(
+        this.txn.session,
+        "txn.commit",
+        runInSpan === undefined ? commit : () => runInSpan(commit),
+      );
+    });
   }
 
   /** Releases the locks and discards the writes. Idempotent. */
@@ -335,16 +347,9 @@ export class TransactionCore implements TransactionData {
   ): Promise<CommitResult> {
     let deadline: Deadline | undefined;
     try {
-      const source: CommitContext = {
-        ...NO_PRETENURE,
-        data: this,
-        commitWait: this.#commitWait,
-        keepAlive: (primary, options) => this.#heartbeat.start(primary, options),
-        onStart: (commitState) => this.#commitState = commitState,
-      };
       const result = await run((operation) => {
         deadline = operation.deadline;
-        return this.measured("commit", operation, () => commitWrites(source, operation));
+        return this.measured("commit", operation, () => commitWrites(this, operation));
       });
       this.#transition(states.committed(result.commitTs));
       return result;
@@ -494,71 +499,6 @@ function lockFlagChanges({ exists, isShared }: HeldLock): FlagChange[] {
   const flags: FlagChange[] = [isShared ? "locked-in-share-mode" : "locked"];
   if (exists !== undefined) flags.push(exists ? "locked-value-exists" : "locked-value-missing");
   return flags;
-}
-
-export interface TrackedCall {
-  /** The name used in errors, such as `"txn.get"`. */
-  readonly name: string;
-  /** Whether it runs a user callback, which cannot be cancelled. */
-  readonly hasCallback?: boolean | undefined;
-  /** The names of its nested calls. */
-  readonly nested?: readonly string[] | undefined;
-}
-
-interface RunningCall extends TrackedCall {
-  promise: Promise<unknown> | undefined;
-}
-
-/**
- * Tracks a transaction's in-flight calls. A commit is rejected while any is pending, and their rejections are
- * marked as handled when the transaction ends.
- */
-class TransactionCalls {
-  readonly #running = new Set<RunningCall>();
-
-  get isIdle(): boolean {
-    return this.#running.size === 0;
-  }
-
-  /** The distinct names of the in-flight calls, excluding nested calls. */
-  get names(): readonly string[] {
-    const names = new Set(Array.from(this.#running, ({ name }) => name));
-    for (const { nested = [] } of this.#running) for (const nestedName of nested) names.delete(nestedName);
-    return [...names];
-  }
-
-  begin<T>(call: TrackedCall, work: () => Promise<T>): Promise<T> {
-    const running: RunningCall = { ...call, promise: undefined };
-    this.#running.add(running);
-    const promise = this.#finish(running, work);
-    running.promise = promise;
-    return promise;
-  }
-
-  /**
-   * Suppresses unhandled rejections of the in-flight calls, because another error reports the failure.
-   * Awaiting them still throws.
-   */
-  detach(): void {
-    for (const { promise } of this.#running) promise?.catch(() => {});
-  }
-
-  /** Waits for the in-flight calls, except those that run user callbacks. */
-  async settled(): Promise<void> {
-    const promises = Array.from(
-      this.#running,
-      ({ promise, hasCallback }) => hasCallback === true ? undefined : promise,
-    );
-    await Promise.allSettled(promises);
-  }
-
-  async #finish<T>(running: RunningCall, work: () => Promise<T>): Promise<T> {
-    try {
-      return await work();
-    } finally {
-      this.#running.delete(running);
-    }
-  }
 }
 
 /** The longest wait for the responses of an undetermined commit, before it is resolved. */

@@ -43,7 +43,7 @@ export interface AttemptHooks {
    * Throws a write conflict if the attempt must first queue for a contended key. Returns true if the commit
    * must fail on a lock instead of waiting.
    */
-  beforeCommit(data: TransactionData, operation: Operation): Promise<boolean>;
+  beforeCommit(data: TransactionData, operation: Operation): boolean | Promise<boolean>;
   /**
    * The keys that the callback locked with a limit on the wait. A retry reserves one only if it could not
    * converge otherwise: after a write conflict on it, or a deadlock on it in the third or a later attempt.

@@ -55,7 +55,7 @@ export interface MeasuredStep {
 }
 
 /** Runs a foreground step and records its duration. */
-export async function measureStep<T>(
+export function measureStep<T>(
   { details, session }: {
     readonly details: TransactionDetails | undefined;
     readonly session: Pick<TxnSession, "settings">;
@@ -63,15 +63,17 @@ export async function measureStep<T>(
   { step, operation }: MeasuredStep,
   work: () => Promise<T>,
 ): Promise<T> {
-  if (details === undefined) return await work();
+  if (details === undefined) return work();
   const { clock } = session.settings.environment;
   const startedAt = clock.now();
-  try {
-    return await work();
-  } finally {
-    details.addStep(step, clock.now() - startedAt);
-    if (operation !== undefined) details.addWaits(operation);
-  }
+  return (async () => {
+    try {
+      return await work();
+    } finally {
+      details.addStep(step, clock.now() - startedAt);
+      if (operation !== undefined) details.addWaits(operation);
+    }
+  })();
 }
 
 function instrumentSender(

@@ -30,16 +30,20 @@ export interface LockedValue {
 }
 
 /** Locks keys and returns their existence or values, with the transaction's own writes applied. */
-export async function lockKeys(
+export function lockKeys(
   data: TransactionData,
   request: LockRequest,
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
   // Copy the keys: the locks outlive the call, and scanForUpdate() returns the originals to the caller.
-  const keys = Array.from(new KeySet(request.keys), copyBytes).sort(compareBytes);
-  return data.settings.isPessimistic
-    ? await lockPessimistic(data, { ...request, keys }, operation)
-    : await lockOptimistic(data, { ...request, keys }, operation);
+  const keys = request.keys.toSorted(compareBytes)
+    .filter((key, index, sorted) => index === 0 || !equalBytes(key, sorted[index - 1] as Uint8Array))
+    .map(copyBytes);
+  return (data.settings.isPessimistic ? lockPessimistic : lockOptimistic)(
+    data,
+    { ...request, keys },
+    operation,
+  );
 }
 
 async function lockOptimistic(

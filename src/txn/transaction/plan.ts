@@ -9,11 +9,10 @@ import { concatBytes, copyBytes } from "../../bytes/concat.ts";
 import { keyExistsMessage, redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import type { BufferEntry } from "../buffer/buffer_store.ts";
-import { COMMIT_LIMITS } from "../commit/limits.ts";
+import { commitLimitsOf } from "../commit/limits.ts";
 import { lockConflictError } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import {
@@ -129,7 +128,6 @@ export async function planCommit(
   const primary = choosePrimary(data, mutations);
   if (data.locksWrites) data.locks.usePrimary(primary);
   return {
-    ...NO_PRETENURE,
     mutations,
     primary,
     canUseAsyncCommit: canCommitInPrewrite && isRecoverable && !mayWait && fitsAsyncCommit(data, mutations) &&
@@ -153,7 +151,7 @@ function dropUnusedAssertions(data: TransactionData, excludedKeys: KeySet | unde
 }
 
 function hasWrites({ buffer }: Pick<TransactionData, "buffer">): boolean {
-  return buffer.versionstamped.length > 0 || !buffer.entries().next().done;
+  return buffer.writeCount > 0;
 }
 
 /** Returns the keys that the `filter` option excludes. Calls it once per key. */
@@ -234,13 +232,11 @@ async function lockUnlockedKeys(
     }
   }
   const noWait = isContended === true || (!settings.isPessimistic && settings.noWait);
-  const options = { ...PLAIN_LOCK, forUpdateTs: data.reads.ts, waitMs: noWait ? 0 : Infinity };
   try {
-    let from = 0;
-    do {
+    for (let from = 0; from < targets.length; from += LOCK_BATCH_KEYS) {
+      const options = { ...PLAIN_LOCK, forUpdateTs: reads.ts, waitMs: noWait ? 0 : Infinity };
       await locks.lock(targets.slice(from, from + LOCK_BATCH_KEYS), options, operation);
-      from += LOCK_BATCH_KEYS;
-    } while (from < targets.length);
+    }
   } catch (error) {
     if (!noWait || !(error instanceof LockWaitTimeoutError)) throw error;
     throw lockConflictError(txn, { key: error.key, lockVersion: error.lockTs });
@@ -358,7 +354,7 @@ function choosePrimary({ locks }: TransactionData, mutations: readonly CommitMut
 
 /** Whether all secondary keys fit in the primary lock, as async commit requires. */
 function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMutation[]): boolean {
-  const { asyncMaxKeys, asyncMaxKeyBytes } = { ...COMMIT_LIMITS, ...txn.session.limits };
+  const { asyncMaxKeys, asyncMaxKeyBytes } = commitLimitsOf(txn.session);
   if (mutations.length > asyncMaxKeys) return false;
   let keyBytes = 0;
   let maxMutationBytes = 0;

@@ -29,11 +29,13 @@ import type { SnapshotSource } from "./source.ts";
 export class TransactionSource implements ByteSource {
   readonly names: ReadNames = READ_NAMES;
   readonly #core: TransactionCore;
-  readonly #view: TransactionReadView;
+  readonly #writes: TransactionReadView["writes"];
+  readonly #isUnvalidated: boolean;
 
-  constructor(core: TransactionCore, view: TransactionReadView) {
+  constructor(core: TransactionCore, { writes, isUnvalidated }: TransactionReadView) {
     this.#core = core;
-    this.#view = view;
+    this.#writes = writes;
+    this.#isUnvalidated = isUnvalidated;
   }
 
   get clock(): Clock {
@@ -44,8 +46,8 @@ export class TransactionSource implements ByteSource {
     checkCallOptions(options);
     const core = this.#core;
     assertKeySize(core.txn.session.settings, key);
-    const { writes, isUnvalidated } = this.#view;
-    const validationMode = isUnvalidated ? "nothing" : name === READ_NAMES.has ? "existence" : "values";
+    const writes = this.#writes;
+    const validationMode = this.#isUnvalidated ? "nothing" : name === READ_NAMES.has ? "existence" : "values";
     return core.run(
       name,
       options,
@@ -63,8 +65,8 @@ export class TransactionSource implements ByteSource {
     // Encode synchronously, without yielding to the event loop: the read must not see writes made after the
     // call.
     const encoded = Array.from(keys, (key) => assertKeySize(core.txn.session.settings, encode(key)));
-    const { writes, isUnvalidated } = this.#view;
-    const validationMode = isUnvalidated ? "nothing" : "values";
+    const writes = this.#writes;
+    const validationMode = this.#isUnvalidated ? "nothing" : "values";
     return core.run(
       READ_NAMES.batchGet,
       options,
@@ -74,7 +76,7 @@ export class TransactionSource implements ByteSource {
 
   scan(scan: ScanRequest): PageOpener {
     this.#core.assertActive(scan.name);
-    return scanTransaction(this.#core, scan, this.#view);
+    return scanTransaction(this.#core, scan, { writes: this.#writes, isUnvalidated: this.#isUnvalidated });
   }
 
   async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
@@ -82,8 +84,8 @@ export class TransactionSource implements ByteSource {
     const core = this.#core;
     // Fall back to a scan: flushed writes are locks in TiKV, which the coprocessor does not count.
     if (core.pipeline?.hasWritten === true) return undefined;
-    const { writes, isUnvalidated } = this.#view;
-    const validationMode = isUnvalidated ? "nothing" : "existence";
+    const writes = this.#writes;
+    const validationMode = this.#isUnvalidated ? "nothing" : "existence";
     return await core.run(
       READ_NAMES.count,
       options,

@@ -17,7 +17,7 @@ import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.t
 
 export interface TransactionReadsOptions {
   readonly txn: Pick<TxnContext, "startTs">;
-  readonly locks: Pick<PessimisticLocks, "size" | "forUpdateTs" | "heldLock">;
+  readonly locks: Pick<PessimisticLocks, "forUpdateTs" | "heldLock">;
   /** The start timestamp, or an earlier one from the `startTs` option. */
   readonly readTs: Timestamp;
   /** Undefined under snapshot isolation. */
@@ -50,15 +50,21 @@ export class TransactionReads {
   lastScan: { readonly range: KeyRange; readonly limit: number } | undefined;
   /** The responses to pre-locks that are not confirmed yet; see `contention/pre_locks.ts`. */
   lockValues: readonly LockValue[] = NO_LOCKS;
-  readonly #options: TransactionReadsOptions;
-  #snapshot: SnapshotSource;
+  /** Undefined under snapshot isolation. */
+  readonly readSet: ReadSet | undefined;
+  readonly #startTs: Timestamp;
+  readonly #locks: TransactionReadsOptions["locks"];
+  readonly #snapshotAt: TransactionReadsOptions["snapshotAt"];
+  #snapshot: SnapshotSource | undefined;
   #ts: Timestamp;
   #maxReadTs: Timestamp;
 
-  constructor(options: TransactionReadsOptions) {
-    this.#options = options;
-    this.#ts = this.#maxReadTs = options.readTs;
-    this.#snapshot = options.snapshotAt(options.readTs);
+  constructor({ txn, locks, readTs, readSet, snapshotAt }: TransactionReadsOptions) {
+    this.readSet = readSet;
+    this.#startTs = txn.startTs;
+    this.#locks = locks;
+    this.#snapshotAt = snapshotAt;
+    this.#ts = this.#maxReadTs = readTs;
   }
 
   /** The read timestamp: startTs, unless the `startTs` option or pre-locks changed it. */
@@ -73,27 +79,23 @@ export class TransactionReads {
 
   /** Whether the read timestamp precedes startTs, so that prewrite alone would miss conflicts. */
   get isHistorical(): boolean {
-    return this.#ts < this.#options.txn.startTs;
+    return this.#ts < this.#startTs;
   }
 
+  /** The snapshot at the read timestamp, opened on first use. */
   get snapshot(): SnapshotSource {
-    return this.#snapshot;
+    return this.#snapshot ??= this.#snapshotAt(this.#ts);
   }
 
   /** Opens a snapshot at another timestamp. */
   at(ts: Timestamp): SnapshotSource {
     if (ts > this.#maxReadTs) this.#maxReadTs = ts;
-    return this.#options.snapshotAt(ts);
-  }
-
-  /** Undefined under snapshot isolation. */
-  get readSet(): ReadSet | undefined {
-    return this.#options.readSet;
+    return this.#snapshotAt(ts);
   }
 
   /** The log that records new reads: the running statement's, or else the transaction's. */
   get log(): ReadLog | undefined {
-    return this.statement?.log ?? this.#options.readSet?.main;
+    return this.statement?.log ?? this.readSet?.main;
   }
 
   /** Advances the read timestamp after pre-locks, and caches their values for `readKeys`. */
@@ -103,14 +105,14 @@ export class TransactionReads {
     this.lockValues = locked.map((lock) => {
       const { target: { key }, exists, value } = lock;
       const isCached = readKeys.has(key) && (exists === false || value !== undefined);
-      if (isCached) this.#snapshot.cache?.set(key, value && { value, commitTs: 0n });
+      if (isCached) this.snapshot.cache?.set(key, value && { value, commitTs: 0n });
       return { ...lock, isCached };
     });
   }
 
   /** Returns the running statement's snapshot, or else the transaction's. */
   async source(operation: Operation): Promise<SnapshotSource> {
-    return this.statement === undefined ? this.#snapshot : await this.statement.source(operation);
+    return this.statement === undefined ? this.snapshot : await this.statement.source(operation);
   }
 
   async get(
@@ -124,9 +126,9 @@ export class TransactionReads {
     const source = this.needsCurrentRead(key)
       ? this.forUpdateSnapshot()
       : this.statement === undefined
-      ? this.#snapshot
+      ? this.snapshot
       : await this.source(operation);
-    const value = await source.get(key, operation);
+    const value = (await source.getVersioned(key, operation))?.value;
     log?.addKey(toKeyRead(key, { value, validation, ts: source.ts }));
     return value;
   }
@@ -174,9 +176,7 @@ export class TransactionReads {
    * value, which is the one a write will replace.
    */
   needsCurrentRead(key: Uint8Array): boolean {
-    const { locks } = this.#options;
-    if (locks.size === 0) return false;
-    const lock = locks.heldLock(key);
+    const lock = this.#locks.heldLock(key);
     if (lock === undefined) return false;
     const readTs = this.statement === undefined ? this.#ts : this.statement.readTs;
     return readTs === undefined || lock.forUpdateTs > readTs;
@@ -187,7 +187,7 @@ export class TransactionReads {
    * largest forUpdateTs.
    */
   forUpdateSnapshot(): SnapshotSource {
-    return this.at(this.#options.locks.forUpdateTs as Timestamp);
+    return this.at(this.#locks.forUpdateTs as Timestamp);
   }
 }
 

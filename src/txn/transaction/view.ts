@@ -3,7 +3,6 @@
 import { isPromise } from "../../async/runtime.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { describeType, type KeyInput } from "../../bytes/utf8.ts";
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
   type ByteKeys,
@@ -93,7 +92,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       readonly isUnvalidated: boolean;
     },
   ) {
-    super(new TransactionSource(core, { ...NO_PRETENURE, writes: core.buffer, isUnvalidated }), codec);
+    super(new TransactionSource(core, { writes: core.buffer, isUnvalidated }), codec);
     this.#core = core;
     this.#codec = codec;
     this.#handle = handle;
@@ -431,7 +430,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return this.#core.call({ ...call, hasCallback: true }, work);
   }
 
-  async #lock(
+  #lock(
     name: string,
     { options, keys, resultKind, isShared = false }: {
       readonly options: ReadLockOptions & LockOptions;
@@ -441,7 +440,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     },
   ): ReturnType<typeof lockKeys> {
     assertNotPipelined(this.#core, "lock keys");
-    const { onlyIfExists = false, shared: _, skipLocked, waitMs = Infinity, ...call } = options;
+    const { onlyIfExists = false, skipLocked, waitMs = Infinity, signal, timeoutMs } = options;
     const skipsLocked = this.#checkSkipLocked(skipLocked);
     if (skipsLocked && options.waitMs !== undefined) {
       throw new TypeError('Cannot use "waitMs" with "skipLocked": locked keys are not waited for');
@@ -455,9 +454,9 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       isUnvalidated: this.#isUnvalidated,
     };
     const core = this.#core;
-    return await core.run(
+    return core.run(
       name,
-      call,
+      { signal, timeoutMs },
       (operation) =>
         core.measured(
           "lock",
