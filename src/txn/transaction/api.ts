@@ -139,7 +139,9 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   extends Reader<K, V>, AsyncDisposable {
   /**
    * The unique start timestamp, which identifies the transaction in stores and errors. With the `startTs`
-   * option, reads use an older timestamp; see {@linkcode Transaction.readTs}.
+   * option, reads use an older timestamp; see {@linkcode Transaction.readTs}. It does not order a transaction
+   * after those that it overwrites, and it can be as old as a retry's lock wait; use `readTs` as the current
+   * time.
    */
   readonly startTs: Timestamp;
   /**
