@@ -32,7 +32,7 @@ import { ROOT } from "../runtimes.ts";
 const GO_MODULE = join(ROOT, "tools", "proto");
 const PLUGIN = join(ROOT, "node_modules", "@bufbuild", "protoc-gen-es", "bin", "protoc-gen-es");
 const PLUGIN_OPTIONS = "target=ts,import_extension=ts,erasable_syntax=true";
-const KVPROTO = "github.com/pingcap/kvproto";
+export const KVPROTO = "github.com/pingcap/kvproto";
 const LICENSE_LINE = "// SPDX-License-Identifier: Apache-2.0\n";
 
 /** Hand-written modules in gen/ that build the descriptors. */
@@ -45,12 +45,12 @@ const COMPACT = "compact.ts";
 const KV_CONNECT = "denokv/datapath.proto";
 
 /** Written by hand: not part of the Go module, so extraction neither writes nor removes them. */
-const HAND_WRITTEN: readonly string[] = ["README.md", "grpc/health/v1/health.proto", KV_CONNECT];
+export const HAND_WRITTEN: readonly string[] = ["README.md", "grpc/health/v1/health.proto", KV_CONNECT];
 
 type Files = ReadonlyMap<string, string>;
 
-/** Runs a command and returns its stdout. */
-async function run(
+/** Runs a command in tools/proto and returns its stdout. */
+export async function run(
   command: string,
   args: readonly string[],
   input?: Uint8Array,

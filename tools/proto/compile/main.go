@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command compile writes the FileDescriptorSet of every .proto file below a folder to stdout. It does not
-// import kvproto, so it also builds where that module cannot be downloaded.
+// Command compile writes the FileDescriptorSet of every .proto file below a folder, and of their imports, to
+// stdout. It does not import kvproto, so it also builds where that module cannot be downloaded.
 //
-//	compile PROTO_DIR
+//	compile PROTO_DIR [INCLUDE_DIR...]
 package main
 
 import (
@@ -24,24 +24,24 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: compile PROTO_DIR")
+	if len(os.Args) < 2 {
+		fmt.Fprintln(os.Stderr, "usage: compile PROTO_DIR [INCLUDE_DIR...]")
 		os.Exit(2)
 	}
-	if err := compile(os.Args[1], os.Stdout); err != nil {
+	if err := compile(os.Args[1], os.Args[2:], os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "compile:", err)
 		os.Exit(1)
 	}
 }
 
 // compile writes the descriptors of every file below dir, in topological order.
-func compile(dir string, out io.Writer) error {
+func compile(dir string, includes []string, out io.Writer) error {
 	names, err := protoFiles(dir)
 	if err != nil {
 		return err
 	}
 	compiler := protocompile.Compiler{
-		Resolver:       &protocompile.SourceResolver{ImportPaths: []string{dir}},
+		Resolver:       &protocompile.SourceResolver{ImportPaths: append([]string{dir}, includes...)},
 		SourceInfoMode: protocompile.SourceInfoNone,
 	}
 	files, err := compiler.Compile(context.Background(), names...)
