@@ -41,10 +41,10 @@ export class Inventory {
     });
   }
 
-  /** Returns the IDs of the orders that are older than the payment window. */
-  async overdue(): Promise<string[]> {
+  /** Returns the IDs of the orders that are older than the payment window at a time, by default now. */
+  async overdue(nowMs: number = Date.now()): Promise<string[]> {
     const orders = await (await this.#client.snapshot()).sub(this.#orders, ORDERS).scan({}).toArray();
-    return orders.filter(({ value }) => Date.now() - value.placedAt.getTime() > PAYMENT_WINDOW_MS).map((
+    return orders.filter(({ value }) => nowMs - value.placedAt.getTime() > PAYMENT_WINDOW_MS).map((
       { key },
     ) => key);
   }
