@@ -8,41 +8,23 @@ import type { Client, ConnectOptions, KeyInput } from "../../mod.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { sharding } from "../helpers/shard.ts";
 import { TimeoutClock } from "../helpers/timeout_clock.ts";
-import { forceTwoPhaseCommit } from "../helpers/force_2pc.ts";
 
 /** Optional cluster capabilities and their meaning. */
 export const CAPABILITIES = {
   "ttl": "entries can have a TTL",
   "plain-v1": "clients use API version 1 without TTL",
   "no-ttl": "API V1 stores without TTL support reject a TTL",
-  "strict-api": "stores reject a wrong API version, key mode or column family",
-  "size-limits": "stores enforce TiKV's key and entry size limits",
-  "cluster-checks": "stores reject requests with another cluster ID",
-  "peer-checks": "stores check the peer ID and term, but not conf_ver",
   "followers": "regions have more than one replica",
-  "stored-keys": "errors report keys in their stored encoding",
-  "conflict-keys": "a read's conflict with a newer version names the key",
-  "split-checks": "a split key outside the region returns a region error",
-  "range-checks": "DeleteRange rejects a range outside the region",
-  "pair-errors": "BatchGet reports an error for each key outside the region",
   "column-families": "there is more than one column family",
   "atomic": "compare-and-swap is linearizable",
   "checksum": "stores compute range checksums as TiKV does",
-  "txn-size": "a lock records the size of its transaction",
-  "txn-checksum": "the coprocessor computes checksums of transactional data",
   "coprocessor": "coprocessor requests get a response, even if only an error",
   "keyspaces": "keyspaces can be created",
   "prefixes": "the first byte distinguishes raw and transactional keys",
   "no-prefixes": "keys have no prefixes",
   "transactions": "transactional requests are supported",
-  "memory-locks": "in-memory locks isolate 1PC and async commit from concurrent readers",
-  "secondary-checks": "CheckSecondaryLocks writes a rollback record for a missing lock",
-  "lock-records": "a committed Lock record causes write conflicts",
-  "flushed-keys": "an insert finds the key that its own transaction has flushed",
-  "missing-keys": "a missing key is distinguishable from an empty value",
   "commit-ts": "reads return the commit timestamp",
   "no-commit-ts": "reads do not return the commit timestamp",
-  "reverse-snapshots": "reverse scans respect their timestamp",
   "shared-locks": "keys can be locked in share mode",
   "change-feed": "stores support CDC (TiKV 7.5 or later)",
   "gc": "the GC safe point can be advanced",
@@ -133,8 +115,6 @@ export interface Fixture {
 
 export interface ContractOptions {
   readonly needs?: readonly Capability[];
-  /** The test's transactions contend for keys, so they use 2PC on backends without in-memory locks. */
-  readonly hasContention?: boolean;
   readonly client?: ConnectOptions;
 }
 
@@ -184,9 +164,6 @@ async function runTest(
   const open = async (overrides: ConnectOptions = {}): Promise<Client> => {
     const client = await connect(cluster.target, { ...cluster.options, environment, ...overrides });
     clients.push(client);
-    if (options.hasContention === true && backend.lacks["memory-locks"] !== undefined) {
-      forceTwoPhaseCommit(client);
-    }
     return client;
   };
   try {

@@ -82,7 +82,7 @@ function keyAndDumpTests(backend: Backend): void {
   cliContract(
     backend,
     "count prints the number of keys in a prefix or range",
-    [backend.mode === "txn" ? "txn-checksum" : "checksum"],
+    backend.mode === "txn" ? [] : ["checksum"],
     async ({ clusterArgs, prefix }) => {
       for (const key of ["a", "b", "c"]) await tikvOk(...clusterArgs, "put", prefix + key, "1");
       assert.equal(await tikvOk(...clusterArgs, "count", "--prefix", prefix), "3");
@@ -99,7 +99,7 @@ export function rawCliSuite(backend: Backend): void {
   cliContract(
     backend,
     "dump and load preserve TTLs",
-    ["ttl", "strict-api"],
+    ["ttl"],
     async ({ clusterArgs, client, prefix, file }) => {
       const raw = client.raw.sub(prefix);
       await raw.batchPut([{ key: "session", value: "ada", ttlSeconds: 86_400 }, ["user", ""]]);
@@ -255,7 +255,7 @@ export function txnCliSuite(backend: Backend): void {
 }
 
 function exportTests(backend: Backend): void {
-  cliContract(backend, "export and import preserve every entry", ["txn-checksum"], async (fixture) => {
+  cliContract(backend, "export and import preserve every entry", [], async (fixture) => {
     const { clusterArgs, prefix, file } = fixture;
     await write(fixture, DATA);
     await writeEmpty(fixture, ["empty"]);
@@ -270,7 +270,7 @@ function exportTests(backend: Backend): void {
   cliContract(
     backend,
     "import detects changes that cancel out in the checksum",
-    ["txn-checksum"],
+    [],
     async (fixture) => {
       const { clusterArgs, prefix } = fixture;
       const path = fixture.file("a.jsonl");

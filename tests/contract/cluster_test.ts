@@ -97,7 +97,6 @@ function clusterBackend(target: string): Backend {
   } else {
     reasons["prefixes"] = "keys have prefixes in API version 2 only";
   }
-  if (reasons["commit-ts"] === undefined) reasons["no-commit-ts"] = "reads return the commit timestamp";
   if (reasons["new-pd"] === undefined) reasons["old-pd"] = "its PD has GC states";
   if (apiVersion === "v1ttl") reasons["transactions"] = "API V1 with TTL does not support transactions";
   for (const name of capabilitiesOf("TIKV_HAS", extraCapabilities)) {
@@ -113,6 +112,7 @@ function clusterBackend(target: string): Backend {
     else reasons["stores"] = reasons["leaders"] = reasons["followers"] = "it has fewer than three stores";
   }
   for (const name of capabilitiesOf("TIKV_LACKS", lacks)) reasons[name] ??= "listed in TIKV_LACKS";
+  if (reasons["commit-ts"] === undefined) reasons["no-commit-ts"] = "reads return the commit timestamp";
   let processes: ClusterControl | undefined;
   return {
     name: `cluster at ${target}`,

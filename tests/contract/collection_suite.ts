@@ -36,7 +36,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "index lookups return the entries as of their snapshot",
-    { needs: ["missing-keys"] },
+    {},
     async ({ client, prefix }) => {
       for (const mode of MODES) {
         const keyPrefix = `${prefix}${mode}/`;
@@ -82,7 +82,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "an index scan paginates with cursors",
-    { needs: ["missing-keys"] },
+    {},
     async ({ client, prefix }) => {
       const names = Array.from({ length: 10 }, (_, i) => `u${i}`);
       await client.transaction(async (txn) => {
@@ -107,7 +107,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "one of two concurrent inserts of a unique value fails with UniqueIndexError",
-    { hasContention: true },
+    {},
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
       for (const mode of MODES) {
@@ -143,7 +143,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "a rejected collection write leaves no partial writes in its transaction",
-    { needs: ["missing-keys"] },
+    {},
     async ({ client, prefix }) => {
       for (const mode of MODES) {
         const keyPrefix = `${prefix}${mode}/`;
@@ -176,7 +176,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "indexes stay consistent while several clients update the same entries",
-    { needs: ["missing-keys"], hasContention: true },
+    {},
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
       await Promise.all(
@@ -199,7 +199,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "reindex() backfills existing entries during concurrent writes",
-    { hasContention: true },
+    {},
     async ({ client, prefix }) => {
       const codecs = { key: codec.utf8, value: codec.json<User>() };
       const names = Array.from({ length: 600 }, (_, i) => `u${String(i).padStart(3, "0")}`);

@@ -118,14 +118,13 @@ export function rawCountSuite(backend: Backend): void {
 }
 
 export function txnCountSuite(backend: Backend): void {
-  const needs = ["txn-checksum"] as const;
   const write = ({ client, prefix }: Fixture, body: (txn: Transaction) => unknown): Promise<unknown> =>
     client.transaction((txn) => body(txn.sub(prefix)));
   const fill = (fixture: Fixture): Promise<unknown> =>
     write(fixture, (txn) => LETTERS.forEach((key) => txn.put(key, "1")));
 
   contract(backend, "count() of a snapshot is exact at its timestamp", {
-    needs: [...needs, "split"],
+    needs: ["split"],
   }, async (fixture) => {
     const { client, methods } = await recordingClient(fixture);
     await fill(fixture);
@@ -157,7 +156,7 @@ export function txnCountSuite(backend: Backend): void {
   });
 
   contract(backend, "count() and ranges.checksum() cover each key once after a merge", {
-    needs: [...needs, "split", "merge"],
+    needs: ["split", "merge"],
   }, async (fixture) => {
     const { prefix } = fixture;
     await fill(fixture);
@@ -168,7 +167,7 @@ export function txnCountSuite(backend: Backend): void {
   });
 
   contract(backend, "count() and ranges.checksum() fail during a flashback, as a scan does", {
-    needs: [...needs, "split", "change-feed"],
+    needs: ["split", "change-feed"],
   }, async (fixture) => {
     const { client, prefix } = fixture;
     await fixture.control.split(`${prefix}e`);
@@ -204,7 +203,7 @@ export function txnCountSuite(backend: Backend): void {
     assert.equal(await flashbackSnapshot.count({ prefix }), 8);
   });
 
-  contract(backend, "count() of a transaction includes its writes", { needs }, async (fixture) => {
+  contract(backend, "count() of a transaction includes its writes", {}, async (fixture) => {
     await fill(fixture);
     await using root = await fixture.client.begin();
     const txn = root.sub(fixture.prefix);
@@ -235,7 +234,7 @@ export function txnCountSuite(backend: Backend): void {
   contract(
     backend,
     "count() matches a scan after pessimistic locks and in a current-read statement",
-    { needs },
+    {},
     async (fixture) => {
       await fill(fixture);
       await using root = await fixture.client.begin({ mode: "pessimistic" });
@@ -253,7 +252,7 @@ export function txnCountSuite(backend: Backend): void {
   contract(
     backend,
     "count() includes flushed writes only in the transaction that flushed them",
-    { needs },
+    {},
     async (fixture) => {
       await fill(fixture);
       await using root = await fixture.client.begin({ pipelined: { flushBytes: 1 } });
@@ -277,7 +276,7 @@ export function txnCountSuite(backend: Backend): void {
   contract(
     backend,
     "a phantom in a counted range causes a conflict in a serializable transaction",
-    { needs },
+    {},
     async (fixture) => {
       await fill(fixture);
       const countThenWrite = async (
@@ -303,7 +302,7 @@ export function txnCountSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "count() works on a collection and its indexes", { needs }, async (fixture) => {
+  contract(backend, "count() works on a collection and its indexes", {}, async (fixture) => {
     const options = { key: codec.utf8, value: codec.json<{ city: string }>() };
     const users = defineCollection({ ...options, prefix: "user/", indexes: { byCity: ({ city }) => city } });
     const withCountIndex = defineCollection({
@@ -330,7 +329,7 @@ export function txnCountSuite(backend: Backend): void {
   contract(
     backend,
     "count() omits expired entries that have not been swept yet",
-    { needs },
+    {},
     async (fixture) => {
       const expiringCodes = defineExpiring({ prefix: "code/", key: codec.uint64, value: codec.utf8 });
       await write(fixture, (txn) => {

@@ -65,7 +65,7 @@ export function expirySuite(backend: Backend): void {
   contract(
     backend,
     "concurrent sweepers delete only expired entries",
-    { hasContention: true },
+    {},
     async ({ client, prefix }) => {
       const names = Array.from({ length: 600 }, (_, i) => `old${i}`);
       await client.transaction((txn) => {
@@ -94,7 +94,7 @@ export function expirySuite(backend: Backend): void {
   contract(
     backend,
     "an entry rewritten during a sweep is kept",
-    { hasContention: true },
+    {},
     async ({ client, prefix }) => {
       await client.transaction((txn) =>
         sessions.in(txn.sub(prefix)).put("ada", "old", { expiresAtMs: 1_000 })
@@ -122,7 +122,7 @@ export function expirySuite(backend: Backend): void {
   contract(
     backend,
     "a contended entry does not block sweeping the others",
-    { hasContention: true },
+    {},
     async ({ client, prefix }) => {
       // Permutations of a key hash to the same index shard.
       const write = (keys: string[]): Promise<void> =>

@@ -37,7 +37,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "concurrent KV sum mutations lose no update and get increasing versionstamps",
-    { hasContention: true },
+    {},
     async ({ client, prefix, connect }) => {
       const databases = [open(client, prefix), open(await connect(), prefix), open(client, prefix)];
       const versionstamps: string[] = [];
@@ -63,7 +63,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "only one of several KV commits that check the same entry succeeds",
-    { hasContention: true },
+    {},
     async ({ client, prefix }) => {
       using kv = open(client, prefix);
       const absentCheck = { key: ["seat"], versionstamp: null };
@@ -113,7 +113,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "a KV set-if-absent succeeds for only one of two clients",
-    { hasContention: true },
+    {},
     async ({ client, prefix, connect }) => {
       using first = open(client, prefix);
       using other = open(await connect(), prefix);
@@ -135,7 +135,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "KV checks prevent write skew between clients",
-    { hasContention: true },
+    {},
     async ({ client, prefix, connect }) => {
       using first = open(client, prefix);
       using other = open(await connect(), prefix);
@@ -164,7 +164,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "a KV queue message is delivered to one listener and redelivered on failure",
-    { hasContention: true },
+    {},
     async ({ client, prefix }) => {
       const messages: unknown[] = [];
       const databases = [open(client, prefix), open(client, prefix)];

@@ -338,7 +338,6 @@ export const HISTORIES: readonly History[] = [
   },
   {
     title: "a committed Lock record conflicts with older transactions",
-    needs: ["lock-records"],
     steps: [
       ["KvPrewrite", prewrite(["b"], 30, { mutation: { op: Op.Lock } }), "done"],
       ["KvCommit", commit(["b"], 30, 50), "done"],
@@ -432,7 +431,6 @@ export const HISTORIES: readonly History[] = [
   },
   {
     title: "a secondary that CheckSecondaryLocks found missing cannot be prewritten",
-    needs: ["secondary-checks"],
     steps: [
       ["KvPrewrite", prewrite(["a"], 10, asyncCommit(["b"])), "async"],
       ["KvCheckSecondaryLocks", keysRequest(["b"], 10), "[] committed 0"],

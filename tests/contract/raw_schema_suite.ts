@@ -10,7 +10,7 @@ const V1_CODECS = { key: codec.utf8, value: codec.json(FIRST_SCHEMA) };
 const V2_CODECS = { key: codec.utf8, value: codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }) };
 const ADA = { name: "Ada" };
 const NEWER = 'v2:{"name":"Ada","role":"member"}';
-const NEEDS = { needs: ["atomic", "missing-keys"] } as const;
+const NEEDS = { needs: ["atomic"] } as const;
 
 export function rawSchemaSuite(backend: Backend): void {
   contract(

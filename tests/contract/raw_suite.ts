@@ -314,7 +314,7 @@ export function rawSuite(backend: Backend): void {
   );
 
   contract(backend, "[RAW-018] an unknown column family is rejected", {
-    needs: ["column-families", "strict-api"],
+    needs: ["column-families"],
   }, async ({ client, prefix }) => {
     const raw = client.raw.sub(prefix).columnFamily("x");
     await assert.rejects(raw.get("k"), hasKind("unsupported"));
@@ -405,7 +405,7 @@ export function rawSuite(backend: Backend): void {
   contract(
     backend,
     "[RAW-022] a client with the wrong API version gets an error",
-    { needs: ["column-families", "strict-api"] },
+    { needs: ["column-families"] },
     async (fixture) => {
       const clientOrError = await fixture.connect({ apiVersion: 2 }).catch((error) => error as unknown);
       // Without keyspaces, PD may reject the connection; otherwise a store rejects the first call.

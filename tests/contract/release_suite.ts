@@ -31,7 +31,7 @@ export function releaseSuite(backend: Backend): void {
   contract(
     backend,
     "indexes match the records while two application releases write and a migration crashes",
-    { needs: ["missing-keys", "lock-records"], hasContention: true },
+    {},
     async (fixture) => {
       const outcomes = new Set<string>();
       await forEachSeed(2, (seed) => deploy(fixture, seed, outcomes));

@@ -12,7 +12,6 @@ import { type Backend, contract, type Fixture } from "./backend.ts";
 
 const ENTRY_BYTES = 8 * 1024 * 1024;
 const TOO_LARGE = { kind: "too-large" };
-const needs = ["size-limits"] as const;
 
 /** The longest transactional key with TiKV's defaults. A keyspace prefix takes four bytes. */
 function longestTxnKeyBytes({ cluster }: Fixture): number {
@@ -44,7 +43,7 @@ async function assertEntryLimit(
 
 export function rawSizeLimitsSuite(backend: Backend): void {
   contract(backend, "deleteRange() with a bound that is too large deletes nothing", {
-    needs: [...needs, "split"],
+    needs: ["split"],
   }, async ({ client, control, prefix }) => {
     const raw = client.raw.sub(prefix);
     await control.split(`${prefix}m`);
@@ -56,7 +55,7 @@ export function rawSizeLimitsSuite(backend: Backend): void {
   contract(
     backend,
     "a raw write enforces the same entry size limit as the store",
-    { needs },
+    {},
     async (fixture) => {
       const key = fixture.prefix.padEnd(4_000, "k");
       const signal = AbortSignal.abort("accepted");
@@ -80,7 +79,7 @@ export function txnSizeLimitsSuite(backend: Backend): void {
   contract(
     backend,
     "a transaction enforces the same entry size limit as the store",
-    { needs },
+    {},
     async (fixture) => {
       const key = fixture.prefix.padEnd(4_000, "k");
       await assertEntryLimit(fixture, {
@@ -101,7 +100,7 @@ export function txnSizeLimitsSuite(backend: Backend): void {
   contract(
     backend,
     "an expiring entry whose index key is too large is not written",
-    { needs },
+    {},
     async (fixture) => {
       const expiringCodes = defineExpiring({ prefix: fixture.prefix, key: codec.utf8, value: codec.utf8 });
       const key = "k".repeat(longestTxnKeyBytes(fixture) - fixture.prefix.length);
@@ -114,7 +113,7 @@ export function txnSizeLimitsSuite(backend: Backend): void {
   contract(
     backend,
     "the Keyv adapter and KV reject an oversized key without failing other writes",
-    { needs },
+    {},
     async (fixture) => {
       const { client, prefix } = fixture;
       const store = createKeyvStore(client, { prefix: `${prefix}keyv/` });
@@ -137,7 +136,7 @@ export function txnSizeLimitsSuite(backend: Backend): void {
   contract(
     backend,
     "a transaction enforces exactly the same key size limit as the store",
-    { needs },
+    {},
     async (fixture) => {
       const maxLengthKey = fixture.prefix.padEnd(longestTxnKeyBytes(fixture), "k");
       const oversizedKey = `${maxLengthKey}k`;
@@ -169,7 +168,7 @@ export function txnSizeLimitsSuite(backend: Backend): void {
   contract(
     backend,
     "a collection rejects an index key that exceeds the store's key size limit",
-    { needs },
+    {},
     async (fixture) => {
       const names = defineCollection({
         prefix: `${fixture.prefix}name/`,
@@ -194,7 +193,7 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     contract(
       backend,
       `a transaction with a long primary key and many short keys commits: ${name}`,
-      { needs },
+      {},
       async (fixture) => {
         // The test prefix makes each key longer, so raise the batch size to fit as many keys per request as
         // without it.

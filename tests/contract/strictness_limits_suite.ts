@@ -18,7 +18,7 @@ const MAX_KEY_BYTES = 8 * 1024;
 /** An invalid request that fails with an error message instead of a region error. */
 interface InvalidRequest {
   readonly description: string;
-  readonly needs: readonly Capability[];
+  readonly needs?: readonly Capability[];
   readonly appliesTo: (request: KeyRequest) => boolean;
   /** Context overrides. */
   readonly context?: (direct: DirectFixture) => object;
@@ -40,14 +40,13 @@ const TXN_PREFIX = 0x78;
 const ROWS: readonly InvalidRequest[] = [
   {
     description: "with an oversized key",
-    needs: ["size-limits"],
     appliesTo: ({ limitsKeys }) => limitsKeys === true,
     key: ({ key }) => key(`${LEFT_KEY}${"k".repeat(MAX_KEY_BYTES)}`),
     text: /max key size exceeded|KeyTooLarge/,
   },
   {
     description: "with a newer API version",
-    needs: ["strict-api", "no-prefixes"],
+    needs: ["no-prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V2 }),
     key: ({ key }) => key(LEFT_KEY),
@@ -55,7 +54,7 @@ const ROWS: readonly InvalidRequest[] = [
   },
   {
     description: "with an older API version",
-    needs: ["strict-api", "prefixes"],
+    needs: ["prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V1TTL }),
     key: ({ key }) => key(LEFT_KEY),
@@ -63,7 +62,7 @@ const ROWS: readonly InvalidRequest[] = [
   },
   {
     description: "with an unsupported API version",
-    needs: ["strict-api", "api-v3"],
+    needs: ["api-v3"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V3 }),
     key: ({ key }) => key(LEFT_KEY),
@@ -73,7 +72,7 @@ const ROWS: readonly InvalidRequest[] = [
     // V2 stores accept V1 requests for TiDB's key prefixes, so the error reports the key mode, not the API
     // version.
     description: "with API V1 to a V2 store",
-    needs: ["strict-api", "prefixes"],
+    needs: ["prefixes"],
     appliesTo: ({ checksApiVersion, mode }) => checksApiVersion === true && mode === "txn",
     context: () => ({ apiVersion: V1 }),
     key: ({ key }) => key(LEFT_KEY),
@@ -81,14 +80,14 @@ const ROWS: readonly InvalidRequest[] = [
   },
   {
     description: "with a key that has no mode prefix",
-    needs: ["strict-api", "prefixes"],
+    needs: ["prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: () => utf8Encode("no prefix"),
     text: KEY_MODE,
   },
   {
     description: "with a key of the other mode",
-    needs: ["strict-api", "prefixes"],
+    needs: ["prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: ({ key }) => {
       const validKey = key(LEFT_KEY);
@@ -100,7 +99,7 @@ const ROWS: readonly InvalidRequest[] = [
   },
   {
     description: "with the empty key",
-    needs: ["strict-api", "prefixes"],
+    needs: ["prefixes"],
     appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: () => new Uint8Array(),
     text: KEY_MODE,
@@ -113,7 +112,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
     const modeNeeds: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
     const kind = mode === "raw" ? "a raw request" : "a transactional request";
 
-    for (const { description, needs, appliesTo, context, key, text } of ROWS) {
+    for (const { description, needs = [], appliesTo, context, key, text } of ROWS) {
       const applicable = requests.filter(appliesTo);
       if (applicable.length === 0) continue;
       contract(
@@ -135,7 +134,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
     contract(
       backend,
       `${kind} above the entry size limit fails with RaftEntryTooLarge`,
-      { needs: [...modeNeeds, "size-limits"] },
+      { needs: modeNeeds },
       async (fixture) => {
         await using direct = await directFixture(fixture, mode);
         for (const request of requests.filter(({ hasValue }) => hasValue === true)) {
@@ -155,7 +154,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
     contract(
       backend,
       `${kind} with another cluster ID fails the call or the batch stream`,
-      { needs: [...modeNeeds, "cluster-checks"] },
+      { needs: modeNeeds },
       async (fixture) => {
         await using direct = await directFixture(fixture, mode);
         const { calls, left, context, key } = direct;
@@ -218,7 +217,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
   contract(
     backend,
     "BatchGet reports a key outside the region as a per-key error",
-    { needs: ["split", "transactions", "pair-errors"] },
+    { needs: ["split", "transactions"] },
     async (fixture) => {
       await using direct = await directFixture(fixture, "txn");
       const { context, key } = direct;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Invalid PD requests. The Go test servers include a real PD, so these cases verify the emulator against it.
+// Invalid PD requests. `deno task cluster test` sends them to a real PD, which verifies the emulator.
 
 import assert from "node:assert/strict";
 import type { DescMethodUnary } from "@bufbuild/protobuf";

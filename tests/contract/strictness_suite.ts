@@ -79,7 +79,6 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "with a wrong peer ID",
-    needs: ["peer-checks"],
     appliesTo: checksPeer,
     context: (direct) => withPeer(direct, { id: WRONG_ID }),
     error: ({ left }) => ({ mismatchPeerId: { requestPeerId: WRONG_ID, storePeerId: left.leader.id } }),
@@ -129,7 +128,6 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "to delete a range outside the region",
-    needs: ["range-checks"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
     appliesTo: ({ name }) => name === "KvDeleteRange",
@@ -137,7 +135,6 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "to split a region at a key outside of it",
-    needs: ["split-checks"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
     appliesTo: ({ name }) => name === "SplitRegion",
@@ -145,7 +142,6 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "with a key outside the region (reported in its stored encoding)",
-    needs: ["stored-keys"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
     appliesTo: (request) => isBound(request) && request.name !== "SplitRegion",
@@ -153,7 +149,6 @@ const ROWS: readonly Row[] = [
   },
   {
     description: "with a stale term",
-    needs: ["peer-checks"],
     appliesTo: checksPeer,
     // A new region starts with a term above 1.
     context: ({ context }) => ({ ...context, term: 1n }),
@@ -265,7 +260,7 @@ export function strictnessSuite(backend: Backend): void {
     contract(
       backend,
       `${kind} with a stale conf_ver succeeds`,
-      { needs: [...modeNeeds, "peer-checks"] },
+      { needs: modeNeeds },
       async (fixture) => {
         await using direct = await directFixture(fixture, mode);
         const read = REQUESTS.find(({ name }) => name === (mode === "raw" ? "RawGet" : "KvGet"));

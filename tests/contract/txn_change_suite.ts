@@ -14,7 +14,7 @@ export function txnChangeSuite(backend: Backend): void {
   contract(
     backend,
     "update() and increment() lose no update in either mode",
-    { needs: ["missing-keys"] },
+    {},
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
       const names = Array.from({ length: 8 }, (_, i) => `n${i}`);
@@ -33,7 +33,7 @@ export function txnChangeSuite(backend: Backend): void {
   contract(
     backend,
     "concurrent updates of a key in one transaction are serialized, and returning undefined is a no-op",
-    { needs: ["missing-keys"] },
+    {},
     async ({ client, prefix }) => {
       for (const mode of ["optimistic", "pessimistic"] as const) {
         await client.transaction(async (txn) => {

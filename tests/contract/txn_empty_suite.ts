@@ -57,7 +57,7 @@ export function txnEmptySuite(backend: Backend): void {
   contract(
     backend,
     "[TXN-141] [TXN-142] [TXN-144] every read method returns an empty value that another client wrote",
-    { needs: ["missing-keys"] },
+    {},
     async (fixture) => {
       const { client, prefix } = fixture;
       await client.transaction((txn) => txn.sub(prefix).put("full", "f"));
@@ -92,7 +92,7 @@ export function txnEmptySuite(backend: Backend): void {
     contract(
       backend,
       `[TXN-030] [TXN-031] reads, locking reads and inserts treat a key with an empty value as existing (${mode})`,
-      { needs: ["missing-keys"] },
+      {},
       async (fixture) => {
         const { client, prefix } = fixture;
         await client.transaction((txn) => txn.sub(prefix).put("full", "f"));

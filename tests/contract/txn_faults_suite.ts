@@ -258,11 +258,11 @@ export function txnFaultsSuite(backend: Backend): void {
     },
   );
 
-  for (const [commit, needs] of [["2pc", []], ["auto", ["memory-locks"]]] as const) {
+  for (const commit of ["2pc", "auto"] as const) {
     contract(
       backend,
       `concurrent bank transfers preserve the total balance in every snapshot (${commit})`,
-      { needs: ["split", ...needs] },
+      { needs: ["split"] },
       (fixture) => transferMoney(fixture, commit),
     );
   }

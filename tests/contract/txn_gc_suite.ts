@@ -27,12 +27,11 @@ async function connectWithKeyspaceGc({ control, connect }: Fixture): Promise<Cli
 
 export function txnGcSuite(backend: Backend): void {
   const needs = ["gc"] as const;
-  const withFlush = { needs: ["gc", "flushed-keys"] } as const;
 
   contract(
     backend,
     "gc: a transaction whose startTs equals the safe point commits",
-    withFlush,
+    { needs },
     async (fixture) => {
       const { client } = fixture;
       const txn = await beginFlushed(fixture);
@@ -49,7 +48,7 @@ export function txnGcSuite(backend: Backend): void {
   contract(
     backend,
     "gc: a transaction rolled back at the safe point stays aborted",
-    withFlush,
+    { needs },
     async (fixture) => {
       const { client, prefix } = fixture;
       const txn = await beginFlushed(fixture);
@@ -136,7 +135,7 @@ export function txnGcSuite(backend: Backend): void {
   contract(
     backend,
     "gc: a barrier in a keyspace with keyspace-level GC also blocks unified GC",
-    { needs: [...withFlush.needs, "keyspaces"] },
+    { needs: [...{ needs }.needs, "keyspaces"] },
     async (fixture) => {
       const { client, prefix } = fixture;
       const keyspaceOwner = { prefix, client: await connectWithKeyspaceGc(fixture) };

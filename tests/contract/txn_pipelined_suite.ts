@@ -92,7 +92,7 @@ export function txnPipelinedSuite(backend: Backend): void {
   contract(
     backend,
     "[TXN-132] an insert fails on a key that its own transaction has flushed",
-    { needs: ["flushed-keys"] },
+    {},
     async (fixture) => {
       const txn = await fixture.client.begin(FLUSH_ALWAYS);
       await writeAndFlush(txn, () => txn.sub(fixture.prefix).put("a", "mine"));

@@ -91,7 +91,7 @@ export function txnReadsSuite(backend: Backend): void {
       assert.ok(error instanceof WriteConflictError);
       assert.equal(error.reason, "read-committed-check-ts");
       assert.equal(error.conflictCommitTs, commitTs);
-      assert.equal(text(error.key), backend.lacks["conflict-keys"] ? "" : `${fixture.prefix}b`);
+      assert.equal(text(error.key), `${fixture.prefix}b`);
       const view = before.sub(fixture.prefix);
       for (
         const read of [

@@ -30,7 +30,6 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     read: (txn) => txn.get("c"),
     conflicts: ["+c"],
     nonConflicts: ["-c"],
-    needs: ["missing-keys"],
   },
   "has()": { read: (txn) => txn.has("b"), conflicts: ["-b"], nonConflicts: ["+b"] },
   "batchGet()": { read: (txn) => txn.batchGet(["b", "e"]), conflicts: ["+b", "+e"], nonConflicts: ["+d"] },
@@ -53,7 +52,6 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     read: (txn) => txn.scan(RANGE, { limit: 2, reverse: true }).toArray(),
     conflicts: ["+g", "-d"],
     nonConflicts: ["+c"],
-    needs: ["reverse-snapshots"],
   },
   "a key-only scan": {
     read: (txn) => txn.scanKeys(RANGE).toArray(),
@@ -67,7 +65,6 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     },
     conflicts: ["+a"],
     nonConflicts: ["+b", "+h"],
-    needs: ["txn-checksum"],
   },
   "an abandoned scan": {
     read: async (txn) => {
@@ -85,13 +82,11 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
     read: (txn) => txn.scanForUpdate(RANGE, { limit: 10 }),
     conflicts: ["+c"],
     nonConflicts: ["+h"],
-    needs: ["missing-keys"],
   },
   "getForUpdate() that leaves an absent key unlocked": {
     read: (txn) => txn.getForUpdate("c", { onlyIfExists: true }),
     conflicts: ["+c"],
     nonConflicts: ["+b"],
-    needs: ["missing-keys"],
   },
   "a read whose write is rolled back": {
     read: async (txn) => {
@@ -167,9 +162,7 @@ export function txnSerializableSuite(backend: Backend): void {
     );
   }
 
-  contract(backend, "serializable: index lookups and expiring entries are validated", {
-    needs: ["missing-keys"],
-  }, async (fixture) => {
+  contract(backend, "serializable: index lookups and expiring entries are validated", {}, async (fixture) => {
     const text = { key: codec.utf8, value: codec.utf8 };
     const rooms = defineCollection({ prefix: "booking/", ...text, indexes: { byRoom: (room) => room } });
     const leases = defineExpiring({ prefix: "lease/", ...text });
@@ -291,7 +284,7 @@ export function txnSerializableSuite(backend: Backend): void {
       backend,
       `serializable: ${name} in a rerun statement is validated unless the final run repeats it`,
       // After a deletion, the final run reads an absent key.
-      { needs: change.startsWith("-") ? [...needs, "missing-keys"] : needs },
+      { needs },
       async (fixture) => {
         for (const [first, final] of [[1, 0], [2, 1], [1, 1]] as const) {
           await fixture.client.transaction((txn) =>
@@ -349,7 +342,7 @@ export function txnSerializableSuite(backend: Backend): void {
   contract(
     backend,
     "serializable: 50 transactions that scan and insert into the same range all commit",
-    { hasContention: true },
+    {},
     async (fixture) => {
       await splitAt(fixture, "w3");
       const counts = await Promise.all(

@@ -159,7 +159,7 @@ export function txnSettingsSuite(backend: Backend): void {
   contract(
     backend,
     "[CFG-016] at resolveLockLiteThreshold, ResolveLock covers the whole region",
-    { needs: ["txn-size"] },
+    {},
     async (baseFixture) => {
       for (const [resolveLockLiteThreshold, remainingLocks] of [[5, ["c", "d"]], [4, []]] as const) {
         const fixture = { ...baseFixture, prefix: `${baseFixture.prefix}${resolveLockLiteThreshold}/` };

@@ -79,7 +79,7 @@ export function txnSuite(backend: Backend): void {
   contract(
     backend,
     "[TXN-141] get() of a missing key returns undefined, not an empty value",
-    { needs: ["missing-keys"] },
+    {},
     async (fixture) => {
       await write(fixture, { gone: "1" });
       await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("gone"));
@@ -202,7 +202,7 @@ export function txnSuite(backend: Backend): void {
   contract(
     backend,
     "[TXN-140] [TXN-146] a reverse snapshot scan is unaffected by later commits",
-    { needs: ["reverse-snapshots"] },
+    {},
     async (fixture) => {
       await write(fixture, { a: "1", b: "1", c: "1" });
       const oldSnapshot = await snapshotNow(fixture);
@@ -247,11 +247,11 @@ export function txnSuite(backend: Backend): void {
     },
   );
 
-  for (const [commit, needs] of [["2pc", []], ["auto", ["memory-locks"]]] as const) {
+  for (const commit of ["2pc", "auto"] as const) {
     contract(
       backend,
       `[TXN-070] transaction() retries after a conflict and loses no update (${commit})`,
-      { needs },
+      {},
       async (fixture) => {
         await write(fixture, { n: "0" });
         let runs = 0;

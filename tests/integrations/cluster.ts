@@ -4,9 +4,6 @@
 import process from "node:process";
 import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import type { Capability } from "../contract/backend.ts";
-import { SERVER_PROFILES } from "../contract/server_profiles.ts";
-import { forceTwoPhaseCommit } from "../helpers/force_2pc.ts";
 
 export interface SuiteCluster {
   readonly client: Client;
@@ -15,17 +12,7 @@ export interface SuiteCluster {
   close(): Promise<void>;
 }
 
-const {
-  TIKV_PD_ADDRS: addresses = "",
-  TIKV_API_VERSION: version,
-  TIKV_SERVER_PROFILE: profile = "",
-} = process.env;
-
-/** Returns a skip reason if the servers of `TIKV_SERVER_PROFILE` lack the capability, otherwise false. */
-export function lacks(capability: Capability): string | false {
-  const reason = addresses === "" ? undefined : SERVER_PROFILES[profile]?.[capability];
-  return reason !== undefined && `the cluster lacks "${capability}": ${reason}`;
-}
+const { TIKV_PD_ADDRS: addresses = "", TIKV_API_VERSION: version } = process.env;
 
 export async function openCluster(): Promise<SuiteCluster> {
   const playground = addresses === "" ? await Playground.start() : undefined;
@@ -35,7 +22,6 @@ export async function openCluster(): Promise<SuiteCluster> {
       version === "2" || version === "v2" ? { apiVersion: 2 } : { dataMode: "txn" },
     )
     : await connect(playground, { timeoutMs: 60_000, attemptTimeoutMs: 30_000, pdTimeoutMs: 30_000 });
-  if (lacks("memory-locks") !== false) forceTwoPhaseCommit(client);
   return {
     client,
     prefix: `t${Date.now().toString(36)}/`,

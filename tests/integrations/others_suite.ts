@@ -17,7 +17,7 @@ import { createUnstorageDriver } from "../../src/adapters/unstorage.ts";
 import { fault } from "../../src/playground/mod.ts";
 import { withAdapterFixture } from "../helpers/virtual_cluster.ts";
 import { until } from "../helpers/until.ts";
-import { lacks, openCluster } from "./cluster.ts";
+import { openCluster } from "./cluster.ts";
 import type { Untyped } from "./differential.ts";
 import { legacyEntries } from "./legacy_entries.ts";
 
@@ -71,7 +71,6 @@ test("unstorage stores, lists, expires and clears every type of value", async ()
 
 test(
   "unstorage's watch() reports changes made by another driver",
-  { skip: lacks("change-feed") },
   async () => {
     const { createStorage } = require("unstorage");
     const storage = createStorage({ driver: createUnstorageDriver(client, { prefix: `${prefix}watched/` }) });

@@ -4,16 +4,13 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { Capability } from "../contract/backend.ts";
 import { CACHE_DIR, installPackages, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
-import { lacks } from "./cluster.ts";
 
 interface Suite {
   readonly packages: Readonly<Record<string, string>>;
   /** Extracts the number of passed tests from the output. */
   readonly passedPattern: RegExp;
   readonly minPassed: number;
-  readonly needs?: Capability;
 }
 
 const SUITES: Readonly<Record<string, Suite>> = {
@@ -26,7 +23,6 @@ const SUITES: Readonly<Record<string, Suite>> = {
     packages: { "abstract-level": "3.1.1", "tape": "5.9.0" },
     passedPattern: /^# pass +(\d+)$/m,
     minPassed: 4_000,
-    needs: "missing-keys",
   },
   differential: {
     packages: {
@@ -39,7 +35,6 @@ const SUITES: Readonly<Record<string, Suite>> = {
     },
     passedPattern: /^# pass (\d+)$/m,
     minPassed: 11,
-    needs: "missing-keys",
   },
   next: { packages: { "next": "16.5.3" }, passedPattern: /^# pass (\d+)$/m, minPassed: 2 },
   others: {
@@ -55,12 +50,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
   },
 };
 
-for (const [name, { packages, passedPattern, minPassed, needs }] of Object.entries(SUITES)) {
-  const skipReason = needs !== undefined && lacks(needs);
-  if (skipReason !== false) {
-    console.log(`not applicable: 1, ${skipReason}`);
-    continue;
-  }
+for (const [name, { packages, passedPattern, minPassed }] of Object.entries(SUITES)) {
   test(`the suite of ${Object.keys(packages).join(", ")} passes`, async () => {
     const folder = join(CACHE_DIR, "interfaces", name);
     await installPackages(folder, packages);

@@ -12,13 +12,7 @@ import { UndeterminedError } from "../../src/errors.ts";
 
 const { TIKV_PD_ADDRS: addresses, TIKV_API_VERSION: version, TIKV_KEYSPACE: keyspace, TIKV_SEED } = env;
 
-/**
- * For async commit and 1PC, unistore picks the commit timestamp before it writes the lock, so a concurrent
- * reader can see half a transaction (`prewriteMutations` in its `mvcc.go`).
- */
-const COMMIT_PROTOCOLS = env.TIKV_SERVER_PROFILE === "unistore"
-  ? ["2pc"] as const
-  : ["auto", "async", "2pc", "1pc"] as const;
+const COMMIT_PROTOCOLS = ["auto", "async", "2pc", "1pc"] as const;
 
 const ACCOUNTS = ["a", "b", "g", "m", "s", "z"];
 const INITIAL_BALANCE = 100n;
