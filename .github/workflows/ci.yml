@@ -25,7 +25,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: bash .ci/run
         env:
-          TIKV_REQUIRE: go,cc,git,nginx,go-servers,elle,kvproto,jsr
+          TIKV_REQUIRE: go,cc,git,nginx,rclone,elle
   readme:
     # The README's two commands, with only Node and npm. Windows checks out with core.autocrlf=true.
     strategy:
@@ -52,4 +52,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup-tiup
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
       - run: npx --yes deno@2.9.6 task cluster test --version v8.5.7

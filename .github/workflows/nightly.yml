@@ -34,6 +34,10 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup-tiup
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
       - run: npx --yes deno@2.9.6 task cluster test --long
       - run: npx --yes deno@2.9.6 task cluster upgrade --from v8.5.7
   gate:
@@ -54,14 +58,11 @@ jobs:
       - run: bash .ci/run
         env:
           TIKV_MATRIX: full
-          TIKV_REQUIRE: go,cc,git,nginx,go-servers,elle,kvproto
+          TIKV_REQUIRE: go,cc,git,nginx,rclone,elle
   simulate:
-    # Seeds 301 to 2001, then new ones each night. The first failure is filed as an issue.
+    # Seeds 301 to 2001, then new ones each night. The log names a failing seed.
     runs-on: ubuntu-24.04
     timeout-minutes: 150
-    permissions:
-      contents: read
-      issues: write
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
@@ -71,11 +72,5 @@ jobs:
           node-version: 22
       - name: Simulate
         run: |
-          set -o pipefail
-          npx --yes deno@2.9.6 task simulate --seed 301 --seeds 1701 2>&1 | tee simulation.log
-          npx --yes deno@2.9.6 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2 2>&1 | tee simulation.log
-      - name: File an issue for the failing seed
-        if: failure()
-        env:
-          GH_TOKEN: ${{ github.token }}
-        run: npx --yes deno@2.9.6 run -A tools/simulate/file_issue.ts simulation.log
+          npx --yes deno@2.9.6 task simulate --seed 301 --seeds 1701
+          npx --yes deno@2.9.6 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2

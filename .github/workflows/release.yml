@@ -26,7 +26,7 @@ jobs:
         run: npx --yes deno@2.9.6 task release --check "${GITHUB_REF_NAME#v}"
       - run: bash .ci/run
         env:
-          TIKV_REQUIRE: go,cc,git,nginx,go-servers,elle,kvproto
+          TIKV_REQUIRE: go,cc,git,nginx,rclone,elle
       - name: Build the npm tarball
         run: npx --yes deno@2.9.6 task pack --out package --repository "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - name: Publish to JSR

@@ -14,8 +14,7 @@ const TXN_WORKERS = 4;
 const PAUSE_MS = 20;
 
 const [addresses = "", name = "", seed = "1", apiVersion] = process.argv.slice(2);
-/** Unistore does not isolate 1PC and async commit from concurrent readers. */
-const COMMITS: readonly ("2pc" | "auto")[] = process.env["TIKV_CHAOS_SPEC"] ? ["2pc", "auto"] : ["2pc"];
+const COMMITS: readonly ("2pc" | "auto")[] = ["2pc", "auto"];
 const violations: string[] = [];
 let isStopped = false;
 

@@ -1,22 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // A client process in each runtime sends requests while servers are killed, frozen and gracefully restarted.
-// The servers are the Go test servers, or the TiKV binaries that `deno task cluster test` passes in
-// TIKV_CHAOS_SPEC.
+// Runs in `deno task cluster test`.
 
 import assert from "node:assert/strict";
-import { env } from "node:process";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
-import { goBinaries } from "../../tools/cluster/binaries.ts";
 import { type LocalCluster, withCluster } from "../../tools/cluster/local_cluster.ts";
 import { RUNTIMES } from "../../tools/gate/suite.ts";
 import { ACCOUNTS_PREFIX, TIMEOUT_MS, TOTAL } from "./report.ts";
+import { chaosSpec } from "./spec.ts";
 import { openAccounts, totalBalance, waitForCalls, Worker } from "./worker.ts";
 import type { Server } from "../../tools/cluster/server.ts";
 
-const { binaries = await goBinaries(), apiVersion = "v2", isLong = false } = JSON.parse(
-  env["TIKV_CHAOS_SPEC"] || "{}",
-);
+const { binaries, apiVersion, isLong } = chaosSpec();
 
 /**
  * Fails if a write was undetermined although it neither timed out nor overlapped a fault that can lose
@@ -35,11 +31,8 @@ function checkOutcomes(
   assert.deepEqual(unexpected, [], `${worker.name}: undetermined although no response was lost`);
 }
 
-const skip = binaries === undefined && "the Go test servers are unavailable";
-
 test(
   "clients see no lost or phantom writes while servers are killed, frozen and restarted",
-  { skip },
   async () => {
     await withCluster({ binaries, apiVersion, stores: 3, members: 3 }, async (cluster) => {
       await using client = await connect(cluster.pdAddresses, {
@@ -48,10 +41,8 @@ test(
         timeoutMs: 60_000,
         logger: undefined,
       });
-      if (binaries.engine === "tikv") {
-        // A store that shuts down gracefully waits for PD to move its leaders away.
-        await client.pd.http("POST", "/pd/api/v1/config", { body: { "leader-schedule-limit": 4 } });
-      }
+      // A store that shuts down gracefully waits for PD to move its leaders away.
+      await client.pd.http("POST", "/pd/api/v1/config", { body: { "leader-schedule-limit": 4 } });
       await openAccounts(client);
       await client.pd.splitRegions([`${ACCOUNTS_PREFIX}m`]);
       const start = (seed: number) =>
@@ -108,9 +99,6 @@ interface Fault {
   readonly losesResponses?: boolean;
 }
 
-/**
- * Returns the faults that a cluster supports. Unistore keeps its data in memory, so it is never restarted.
- */
 function faultsFor(cluster: LocalCluster): Fault[] {
   const leader = async (): Promise<Server[]> => [await cluster.leader()];
   const storeFault = (name: string, signal: Fault["signal"], stores: readonly Server[]): Fault => (
@@ -130,7 +118,7 @@ function faultsFor(cluster: LocalCluster): Fault[] {
     { name: "the PD leader is frozen", signal: "SIGSTOP", victims: leader },
     { name: "all of PD is killed", signal: "SIGKILL", victims: () => cluster.members },
     storeFault("all stores are frozen", "SIGSTOP", cluster.stores),
-    ...cluster.spec.binaries.engine === "tikv" ? restarts : [],
+    ...restarts,
   ];
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs a real PD in microservice mode, kills and gracefully stops its TSO servers, and switches modes. Prints
-// the highest TSO latency of each step.
+// the highest TSO latency of each step. Runs in `deno task cluster test`.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,10 +8,10 @@ import { connect } from "../../mod.ts";
 import { v2Codec } from "../../src/codec/keyspace.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import type { Pd } from "../../src/pd/mod.ts";
-import { goBinaries } from "../../tools/cluster/binaries.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import type { Server } from "../../tools/cluster/server.ts";
 import { withCluster } from "../../tools/cluster/local_cluster.ts";
+import { chaosSpec } from "./spec.ts";
 
 /** Requests timestamps continuously and checks that they increase. */
 class TsoPoller {
@@ -57,15 +57,12 @@ class TsoPoller {
   }
 }
 
-const binaries = await goBinaries();
-const skip = binaries === undefined && "the Go test servers are unavailable";
+const { binaries, apiVersion } = chaosSpec();
 
 test(
   "[PD-015] [PD-043] timestamps keep increasing across TSO service failovers and PD mode switches",
-  { skip },
   async () => {
-    assert.ok(binaries);
-    await withCluster({ binaries, apiVersion: "v2", stores: 3, hasServices: true }, async (servers) => {
+    await withCluster({ binaries, apiVersion, stores: 1, hasServices: true }, async (servers) => {
       const [member = assert.fail()] = servers.members;
       const { launch } = member;
       let address = "";

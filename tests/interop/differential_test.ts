@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs the same seeded raw workload through client-go and this client, each on a new cluster, and compares
-// every result and the final data. With TIKV_PD_ADDRS, both also run on that cluster in turn.
+// every result and the final data. With TIKV_PD_ADDRS, both run on that cluster in turn instead.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -26,7 +26,7 @@ const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
   console.error(`SKIPPED, NOT PASSED: differential runs with client-go: ${program.reason}`);
   test("both clients return the same raw results", { skip: program.reason }, () => {});
-} else {
+} else if (servers === undefined) {
   for (const api of ["v1", "v1ttl", "v2"] as const) {
     for (const seed of seeds) {
       const name = `both clients return the same raw results, seed ${seed} (${api})`;
@@ -39,17 +39,16 @@ if (program.state === "absent") {
       });
     }
   }
-  if (servers !== undefined) {
-    for (const seed of seeds) {
-      test(
-        `both clients return the same raw results on a real cluster, seed ${seed}`,
-        { timeout: TIMEOUT_MS },
-        async () => {
-          const [goResults, ourResults] = await runOnRealCluster(program.path, servers, seed);
-          assertSameResults(goResults, ourResults, { seed, calls: CALLS, file: "differential_test.ts" });
-        },
-      );
-    }
+} else {
+  for (const seed of seeds) {
+    test(
+      `both clients return the same raw results on a real cluster, seed ${seed}`,
+      { timeout: TIMEOUT_MS },
+      async () => {
+        const [goResults, ourResults] = await runOnRealCluster(program.path, servers, seed);
+        assertSameResults(goResults, ourResults, { seed, calls: CALLS, file: "differential_test.ts" });
+      },
+    );
   }
 }
 

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs the off-site recipe of docs/production/backup.md against an S3 server on loopback. Both sides are rclone, built from its Go
-// module; TIKV_RCLONE names another binary.
+// Runs the off-site recipe of docs/production/backup.md against an S3 server on loopback. Both sides are the
+// rclone on the PATH.
 
 import assert from "node:assert/strict";
-import { cp, mkdir, readdir, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
@@ -11,7 +11,6 @@ import { fileURLToPath } from "node:url";
 import type { Timestamp } from "../../mod.ts";
 import { freeAddress } from "../../tools/cluster/ports.ts";
 import { poll } from "../../tools/cluster/poll.ts";
-import { goProgram } from "../../tools/native_programs.ts";
 import {
   assertExit,
   flipBit,
@@ -23,13 +22,6 @@ import {
 import { tikv } from "../helpers/command_line.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
-
-async function rcloneBinary(): Promise<string> {
-  const { TIKV_RCLONE: configuredPath } = process.env;
-  if (configuredPath !== undefined) return configuredPath;
-  const program = await goProgram("tests/offsite/go");
-  return program.state === "built" ? program.path : assert.fail(program.reason);
-}
 
 async function blocksOf(language: string): Promise<string[]> {
   const text = await readFile(join(ROOT, "docs/production/backup.md"), "utf8");
@@ -47,7 +39,6 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
   const home = dirname(fixture.directory);
   const [directory, bin, storage] = [join(home, "orders.backup"), join(home, "bin"), join(home, "storage")];
   await Promise.all([mkdir(bin), mkdir(join(storage, "backups"), { recursive: true })]);
-  await symlink(await rcloneBinary(), join(bin, "rclone"));
   const cli = `'${Deno.execPath()}' run -A --quiet '${join(ROOT, "tools/tikv.ts")}' ${
     target.connectArgs.join(" ")
   }`;
@@ -80,7 +71,7 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
     env.RCLONE_CONFIG,
     localConfig.replace("OBSCURED_PASSWORD", (await shell("rclone obscure secret")).trim()),
   );
-  await using _server = new Deno.Command(join(bin, "rclone"), {
+  await using _server = new Deno.Command("rclone", {
     ...options,
     args: ["serve", "s3", storage, "--addr", address, "--auth-key", "ACCESS_KEY,SECRET_KEY"],
     stdout: "null",

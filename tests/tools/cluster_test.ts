@@ -94,11 +94,7 @@ for (
     const file = join(bin.folder, "crash_test.ts");
     const store = `const store = Deno.env.get("TIKV_CLUSTER_DIR") + "/store0";`;
     await writeFile(file, `${store} Deno.test("passes", () => ${code});`);
-    const binaries = {
-      engine: "tikv",
-      pd: `${bin.folder}/pd-server`,
-      store: `${bin.folder}/tikv-server`,
-    } as const;
+    const binaries = { pd: `${bin.folder}/pd-server`, store: `${bin.folder}/tikv-server` };
     let output = "";
     const outcome = await runOnCluster({ binaries, apiVersion: "v1", stores: 1 }, {
       name: "control",

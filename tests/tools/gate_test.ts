@@ -5,8 +5,18 @@ import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { syncFolder } from "../../tools/api/main.ts";
+import { tikvSteps, upgradeStep } from "../../tools/gate/cluster_steps.ts";
 import { execute } from "../../tools/gate/execute.ts";
-import { FAILED, type Outcome, PASSED, runSteps, selectSteps, type Step } from "../../tools/gate/step.ts";
+import {
+  FAILED,
+  finalReport,
+  type Outcome,
+  PASSED,
+  runSteps,
+  selectSteps,
+  type Step,
+  sum,
+} from "../../tools/gate/step.ts";
 import { ALL_STEPS, QUICK_STEPS } from "../../tools/gate/steps.ts";
 import { runSuite, RUNTIMES, testFiles } from "../../tools/gate/suite.ts";
 import type { RuntimeName } from "../../tools/runtimes.ts";
@@ -22,11 +32,17 @@ async function runCode(runtime: RuntimeName, code: string): Promise<Outcome & { 
   return { ...outcome, output };
 }
 
-test("every test file belongs to a gate step", () => {
+test("every test file belongs to a step of the gate or of `deno task cluster`", () => {
+  const binaries = { pd: "pd-server", store: "tikv-server" };
+  const all = [
+    ...ALL_STEPS,
+    ...tikvSteps(() => Promise.resolve(binaries), { isLong: false }),
+    upgradeStep(binaries, binaries),
+  ];
   const orphans = (steps: readonly Step[]) =>
     testFiles(".").filter((file) => !steps.some(({ files }) => files?.includes(file)));
-  assert.deepEqual(orphans(ALL_STEPS), []);
-  assert.deepEqual(orphans(ALL_STEPS.filter(({ name }) => !name.startsWith("chaos"))), testFiles("chaos"));
+  assert.deepEqual(orphans(all), []);
+  assert.deepEqual(orphans(all.filter(({ name }) => !name.startsWith("nginx"))), testFiles("proxy"));
   assert.throws(() => testFiles("no-such-folder"), /ENOENT/);
   assert.throws(() => selectSteps(ALL_STEPS, "unit,typo"), /Unknown step "typo"/);
 });
@@ -52,7 +68,12 @@ test("a step with a missing prerequisite is skipped with an installation hint, o
   const steps = [{ name: "interop", prerequisites, run: () => Promise.resolve(PASSED) }];
   let output = "";
   const log = (text: string) => output += text;
-  assert.deepEqual(await runSteps(steps, { log }), { passed: 0, failed: 0, skipped: 1 });
+  assert.deepEqual(await runSteps(steps, { log }), {
+    passed: 0,
+    failed: 0,
+    skipped: 1,
+    skips: ["interop: needs go; install Go"],
+  });
   assert.match(output, /interop.*\n.*skipped: needs go; install Go/);
   assert.deepEqual(await runSteps(steps, { log, required: ["go"] }), FAILED);
 });
@@ -67,6 +88,18 @@ test("a skipped step says why its prerequisite is missing, and a check that thro
   assert.equal((await run(() => Promise.resolve(false))).skipped, 1);
   assert.match(output, /skipped: needs elle \(no module\); retry/);
   assert.deepEqual(await run(() => Promise.reject(new Error("syntax error"))), FAILED);
+});
+
+test("the last lines of a run name each skipped step and test, and end with the counts", async () => {
+  const prerequisites = [{ name: "go", remedy: "install Go", isPresent: () => Promise.resolve(false) }];
+  const unit = () => runCode("deno", `test("good", () => {}); test.skip("later", () => {});`);
+  const quick = await runSteps([{ name: "unit", run: unit }], { log: () => {} });
+  const remaining = await runSteps([{ name: "interop", prerequisites, run: unit }], { log: () => {} });
+  assert.deepEqual(finalReport(sum([quick, remaining])).split("\n"), [
+    'Skipped unit: the test "later"',
+    "Skipped interop: needs go; install Go",
+    "1 passed, 0 failed, 2 skipped",
+  ]);
 });
 
 test("the output of a failed step is repeated at the end", async () => {

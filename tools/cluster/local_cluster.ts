@@ -47,13 +47,13 @@ export class LocalCluster {
       // In microservice mode the members wait for a TSO server.
       if (spec.hasServices) await cluster.#startServices();
       await cluster.#waitUntil("PD has a leader", (pd) => pd.http("GET", "/pd/api/v1/leader"));
-      await (spec.binaries.engine === "tikv" ? cluster.#startTikv() : cluster.#startUnistore());
+      await cluster.#startStores();
       await cluster.ready();
       if (spec.apiVersion === "v2") {
         await cluster.#waitUntil("the default keyspace exists", (pd) => pd.keyspaces.getEnabled("DEFAULT"));
       }
       const [store] = await cluster.#waitUntil("PD lists the stores", (pd) => pd.stores());
-      if (spec.binaries.engine === "tikv" && store?.version.startsWith("8.5.")) {
+      if (store?.version.startsWith("8.5.")) {
         writeFileSync(join(folder, PROFILE_FILE), "v8.5");
       }
       return cluster;
@@ -81,13 +81,13 @@ export class LocalCluster {
 
   /** The variables with which tests find the cluster. */
   get environment(): Record<string, string> {
-    const { apiVersion, tls, binaries } = this.spec;
+    const { apiVersion, tls } = this.spec;
     const profile = join(this.folder, PROFILE_FILE);
     return {
       TIKV_PD_ADDRS: this.pdAddresses.join(","),
       TIKV_API_VERSION: apiVersion,
       TIKV_HAS: "keyspaces,leaders,gc",
-      ...binaries.engine === "tikv" ? { TIKV_CLUSTER_DIR: this.folder } : { TIKV_SERVER_PROFILE: "unistore" },
+      TIKV_CLUSTER_DIR: this.folder,
       ...existsSync(profile) && { TIKV_SERVER_PROFILE: readFileSync(profile, "utf8") },
       ...tls && { TIKV_TLS_CA: tls.ca, TIKV_TLS_CERT: tls.cert, TIKV_TLS_KEY: tls.key },
     };
@@ -213,7 +213,7 @@ export class LocalCluster {
     }
   }
 
-  async #startTikv(): Promise<void> {
+  async #startStores(): Promise<void> {
     for (let index = 0; index < this.spec.stores; index++) {
       const status = await freeAddress();
       await this.#launch(`store${index}`, (path, address) => [
@@ -227,18 +227,6 @@ export class LocalCluster {
         `--log-file=${path}.log`,
       ]);
     }
-  }
-
-  async #startUnistore(): Promise<void> {
-    const [status, ...others] = await Promise.all(Array.from({ length: this.spec.stores }, freeAddress));
-    await this.#launch("store0", (path, address) => [
-      `-addr=${[address, ...others]}`,
-      `-status=${status}`,
-      `-pd=${this.pdAddresses}`,
-      `-data=${path}`,
-      `-replicas=${replicasOf(this.spec)}`,
-      `-api-version=${this.spec.apiVersion === "v2" ? 2 : 1}`,
-    ]);
   }
 }
 

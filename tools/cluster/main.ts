@@ -8,7 +8,7 @@ import { type Binaries, tikvBinaries } from "./binaries.ts";
 import type { ClusterSpec } from "./config.ts";
 import { LocalCluster } from "./local_cluster.ts";
 import { contractSuite, runOnCluster, tikvSteps, upgradeStep } from "../gate/cluster_steps.ts";
-import { type Outcome, runSteps, selectSteps, summary } from "../gate/step.ts";
+import { finalReport, type Outcome, runSteps, selectSteps } from "../gate/step.ts";
 import { RUNTIMES } from "../gate/suite.ts";
 import { CACHE_DIR, runtimeBinary } from "../runtimes.ts";
 
@@ -61,7 +61,7 @@ async function specOf(values: Values): Promise<ClusterSpec> {
 }
 
 function report(outcome: Outcome): number {
-  console.log(summary(outcome));
+  console.log(finalReport(outcome));
   return outcome.failed === 0 ? 0 : 1;
 }
 

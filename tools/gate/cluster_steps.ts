@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// The steps that run on server processes: the Go test servers in the gate, TiKV in `deno task cluster test`.
+// The steps that run on real TiKV and PD, in `deno task cluster`.
 
+import type { ChaosSpec } from "../../tests/chaos/spec.ts";
 import type { Binaries } from "../cluster/binaries.ts";
 import type { ClusterSpec } from "../cluster/config.ts";
 import type { RuntimeName } from "../runtimes.ts";
+import { GO } from "./prerequisites.ts";
 import { FAILED, type Outcome, type Print, secondsSince, type Step, sum, summary } from "./step.ts";
 import { runSuite, RUNTIMES, type Suite, testFiles } from "./suite.ts";
 
 type Mode = "raw" | "txn";
 
 /** The configurations under test. Each gets its own cluster, as API V1 cannot mix raw and transactional keys. */
-export const CONFIGURATIONS: readonly (readonly [ClusterSpec["apiVersion"], Mode])[] = [
+const CONFIGURATIONS: readonly (readonly [ClusterSpec["apiVersion"], Mode])[] = [
   ["v1", "txn"],
   ["v2", "txn"],
   ["v1", "raw"],
@@ -19,7 +21,7 @@ export const CONFIGURATIONS: readonly (readonly [ClusterSpec["apiVersion"], Mode
 ];
 
 /** The contract suite of a mode in one runtime. */
-export function contractSuite(mode: Mode, runtime: RuntimeName, shard?: string): Suite {
+export function contractSuite(mode: Mode, runtime: RuntimeName): Suite {
   const files = testFiles(
     "contract/cluster_test.ts",
     ...mode === "txn" ? ["simulation/cluster_test.ts"] : [],
@@ -28,12 +30,12 @@ export function contractSuite(mode: Mode, runtime: RuntimeName, shard?: string):
     name: `contract (${runtime})`,
     runtime,
     files,
-    env: { TIKV_MODE: mode, ...shard && { TIKV_SHARD: shard } },
+    env: { TIKV_MODE: mode },
   };
 }
 
 /** The KV Connect clients, and the test suites of the packages that have an adapter. */
-export function adapterSuite(): Suite {
+function adapterSuite(): Suite {
   const files = testFiles("integrations/kv_connect_test.ts", "integrations/packages_test.ts");
   return { name: "KV and adapters", runtime: "deno", files };
 }
@@ -82,6 +84,7 @@ export function tikvSteps(
     const name = `${apiVersion} ${what}`;
     return {
       name,
+      files: suites.flatMap(({ files }) => files),
       run: async (print) =>
         runOnCluster({ binaries: await binaries(), apiVersion, stores }, { name, suites, print }),
     };
@@ -100,6 +103,19 @@ export function tikvSteps(
     const suites = mode === "txn" && isWhole ? [contract, adapterSuite()] : [contract];
     return step(apiVersion, mode, { suites, stores: isWhole ? 3 : 1 });
   });
+  // The short run has a third of the suite.
+  const edge = (["txn", "raw"] as const).map((mode) => {
+    const contract = contractSuite(mode, "bun");
+    const env = { ...contract.env, TIKV_TRANSPORT: "edge", TIKV_SHARD: isLong ? "1/1" : "1/3" };
+    return step("v1", `edge ${mode}`, { suites: [{ ...contract, env }], stores: 1 });
+  });
+  const differential: Step = {
+    ...step("v1ttl", "differential", {
+      suites: [suite("client-go", "interop/differential_test.ts")],
+      stores: 1,
+    }),
+    prerequisites: [GO],
+  };
   const serializable = versions.map((apiVersion) =>
     step(apiVersion, "serializable", {
       // Four rounds include every kind of fault.
@@ -118,16 +134,23 @@ export function tikvSteps(
       suites: [suite("checkers", "simulation/live_data_cluster_test.ts", { TIKV_ROUNDS: "4" })],
     })
   );
-  const chaos = versions.map((apiVersion): Step => {
-    const name = `${apiVersion} chaos`;
+  /** A step whose test starts its own servers. */
+  const chaosStep = (apiVersion: ApiVersion, what: string, file: string): Step => {
+    const [name, files] = [`${apiVersion} ${what}`, testFiles(file)];
     return {
       name,
+      files,
       run: async (print) => {
-        const env = { TIKV_CHAOS_SPEC: JSON.stringify({ binaries: await binaries(), apiVersion, isLong }) };
-        return runSuite({ name, runtime: "deno", files: testFiles("chaos/processes_test.ts"), env }, print);
+        const spec: ChaosSpec = { binaries: await binaries(), apiVersion, isLong };
+        return runSuite(
+          { name, runtime: "deno", files, env: { TIKV_CHAOS_SPEC: JSON.stringify(spec) } },
+          print,
+        );
       },
     };
-  });
+  };
+  const chaos = versions.map((apiVersion) => chaosStep(apiVersion, "chaos", "chaos/processes_test.ts"));
+  const microservices = chaosStep("v2", "microservices", "chaos/services_test.ts");
   // The guide is written for a new cluster with the default API version.
   const guide = suite("guide", "cli/production_guide_test.ts");
   const memory = suite("memory", "cli/backup/memory_test.ts", { TIKV_BACKUP_ROWS: "200" });
@@ -146,11 +169,14 @@ export function tikvSteps(
   const steps = [
     ...txnContracts,
     ...chaos,
+    microservices,
     ...backups,
     ...serializable,
     ...liveData,
     ...rawContracts,
+    ...edge,
     hotKeys,
+    differential,
   ];
   // The steps wait for failovers and resolved timestamps much of the time, so three share two cores.
   return steps.map((one) => ({ ...one, load: 0.9 }));
@@ -160,9 +186,6 @@ export function tikvSteps(
 export function upgradeStep(from: Binaries, to: Binaries): Step {
   const name = "rolling upgrade";
   const env = { TIKV_UPGRADE_SPEC: JSON.stringify({ from, to }) };
-  return {
-    name,
-    run: (print) =>
-      runSuite({ name, runtime: "deno", files: testFiles("chaos/upgrade_test.ts"), env }, print),
-  };
+  const files = testFiles("chaos/upgrade_test.ts");
+  return { name, files, run: (print) => runSuite({ name, runtime: "deno", files, env }, print) };
 }

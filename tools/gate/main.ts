@@ -10,7 +10,7 @@ import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { PREREQUISITES } from "./prerequisites.ts";
-import { type Outcome, runSteps, selectSteps, sum, summary } from "./step.ts";
+import { finalReport, type Outcome, runSteps, selectSteps, sum } from "./step.ts";
 import { ALL_STEPS, QUICK_STEPS } from "./steps.ts";
 import { passedTests, REPORTS } from "./suite.ts";
 
@@ -60,7 +60,7 @@ async function main(): Promise<number> {
   const earlier = values.remaining ? [await loadQuickResult()] : [];
   const outcome = sum([...earlier, await runSteps(steps, { required })]);
   if (isQuick) await writeFile(QUICK_RESULT, JSON.stringify({ outcome, names: [...passedTests] }));
-  console.log(summary(outcome));
+  console.log(finalReport(outcome));
   return outcome.failed === 0 ? 0 : 1;
 }
 

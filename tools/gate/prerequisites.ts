@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The prerequisites of steps that need more than Node and npm.
 
-import { goServers } from "../cluster/binaries.ts";
 import { goProgram, type NativeProgram } from "../native_programs.ts";
 import { execute } from "./execute.ts";
 import type { Prerequisite } from "./step.ts";
@@ -36,43 +35,29 @@ export const NGINX: Prerequisite = {
   isPresent: () => prints(["nginx", "-v"], /^nginx version/),
 };
 
-export const JSR: Prerequisite = {
-  name: "jsr",
-  remedy: "run it where the JSR registry is reachable",
-  isPresent: () =>
-    prints([Deno.execPath(), "eval", "--no-config", 'import "jsr:@std/async@1"; console.log("ok")'], /^ok/m),
+/** The test's S3 server, `rclone serve s3`, was added in 1.65. */
+export const RCLONE: Prerequisite = {
+  name: "rclone",
+  remedy: "install rclone 1.65 or later, for example from conda-forge, and put it on the PATH",
+  isPresent: () => prints(["rclone", "serve", "s3", "--help"], /--auth-key/),
 };
 
-export const GO_SERVERS: Prerequisite = goModules("go-servers", goServers);
+let elle: Promise<NativeProgram> | undefined;
 
-export const ELLE: Prerequisite = goModules("elle", async () => [await goProgram("tests/checkers/elle")]);
-
-export const KVPROTO: Prerequisite = goModules("kvproto", async () => [await goProgram("tools/proto")]);
+/** Not every Go proxy serves Elle's modules. It is built once, and a compile error throws. */
+export const ELLE: Prerequisite = {
+  name: "elle",
+  remedy: "run it where the pinned Go modules can be downloaded",
+  isPresent: async () => await whyElleIsAbsent() === "",
+  reason: whyElleIsAbsent,
+};
 
 /** Everything that `--require` accepts. */
-export const PREREQUISITES: readonly Prerequisite[] = [
-  GO,
-  CC,
-  GIT,
-  CHROMIUM,
-  NGINX,
-  JSR,
-  GO_SERVERS,
-  ELLE,
-  KVPROTO,
-];
+export const PREREQUISITES: readonly Prerequisite[] = [GO, CC, GIT, CHROMIUM, NGINX, RCLONE, ELLE];
 
-/** Go programs whose modules not every proxy serves. They are built once, and a compile error throws. */
-function goModules(name: string, build: () => Promise<readonly NativeProgram[]>): Prerequisite {
-  let programs: Promise<readonly NativeProgram[]> | undefined;
-  const reason = async (): Promise<string> =>
-    (await (programs ??= build())).flatMap((one) => one.state === "absent" ? [one.reason] : []).join(", ");
-  return {
-    name,
-    remedy: "run it where the pinned Go modules can be downloaded",
-    isPresent: async () => await reason() === "",
-    reason,
-  };
+async function whyElleIsAbsent(): Promise<string> {
+  const program = await (elle ??= goProgram("tests/checkers/elle"));
+  return program.state === "absent" ? program.reason : "";
 }
 
 function prints([program = "", ...args]: readonly string[], expected: RegExp): Promise<boolean> {

@@ -9,6 +9,8 @@ export interface Outcome {
   readonly passed: number;
   readonly failed: number;
   readonly skipped: number;
+  /** What was skipped and why, one line each. Absent if nothing was. */
+  readonly skips?: readonly string[];
 }
 
 /** Collects a step's output, which is printed when the step ends. */
@@ -43,7 +45,6 @@ export interface RunOptions {
 
 export const PASSED: Outcome = { passed: 1, failed: 0, skipped: 0 };
 export const FAILED: Outcome = { passed: 0, failed: 1, skipped: 0 };
-const SKIPPED: Outcome = { passed: 0, failed: 0, skipped: 1 };
 
 /** Without it, one step that mostly waits would keep a CPU-bound step from using the rest of its core. */
 const OVERCOMMIT = 0.75;
@@ -53,11 +54,24 @@ const REPEATED_CHARACTERS = 1_500;
 
 /** Adds up counts. */
 export function sum(outcomes: readonly Outcome[]): Outcome {
-  const total = (field: keyof Outcome): number => outcomes.reduce((count, one) => count + one[field], 0);
-  return { passed: total("passed"), failed: total("failed"), skipped: total("skipped") };
+  const total = (field: "passed" | "failed" | "skipped"): number =>
+    outcomes.reduce((count, one) => count + one[field], 0);
+  const counts = { passed: total("passed"), failed: total("failed"), skipped: total("skipped") };
+  const skips = outcomes.flatMap((one) => one.skips ?? []);
+  return skips.length > 0 ? { ...counts, skips } : counts;
 }
 
-/** Formats counts as the last line of a run. */
+/** The outcome of one skipped step or test. */
+export function skippedOutcome(description: string): Outcome {
+  return { passed: 0, failed: 0, skipped: 1, skips: [description] };
+}
+
+/** Formats the last lines of a run: everything that was skipped, and then the counts. */
+export function finalReport(outcome: Outcome): string {
+  return [...(outcome.skips ?? []).map((skip) => `Skipped ${skip}`), summary(outcome)].join("\n");
+}
+
+/** Formats the counts. */
 export function summary({ passed, failed, skipped }: Outcome): string {
   return `${passed} passed, ${failed} failed, ${skipped} skipped`;
 }
@@ -86,7 +100,7 @@ export async function runSteps(
     const start = performance.now();
     const lines: string[] = [];
     const outcome = await attempt(step, required, (text) => void lines.push(text.trimEnd()));
-    outcomes.push(outcome);
+    outcomes.push({ ...outcome, skips: (outcome.skips ?? []).map((skip) => `${step.name}: ${skip}`) });
     const heading = `== ${step.name}: ${summary(outcome)}, ${secondsSince(start)}`;
     const output = [heading, ...lines].filter(Boolean).join("\n");
     log(output);
@@ -113,8 +127,9 @@ async function attempt(step: Step, required: readonly string[], print: Print): P
       if (await isPresent()) continue;
       const isRequired = required.includes(name);
       const detail = reason ? ` (${await reason()})` : "";
-      print(`  ${isRequired ? "FAILED" : "skipped"}: needs ${name}${detail}; ${remedy}`);
-      return isRequired ? FAILED : SKIPPED;
+      const description = `needs ${name}${detail}; ${remedy}`;
+      print(`  ${isRequired ? "FAILED" : "skipped"}: ${description}`);
+      return isRequired ? FAILED : skippedOutcome(description);
     }
     return await step.run(print);
   } catch (error) {

@@ -5,12 +5,10 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { sharding } from "../../tests/helpers/shard.ts";
-import { goBinaries } from "../cluster/binaries.ts";
 import { goProgram } from "../native_programs.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../runtimes.ts";
-import { adapterSuite, CONFIGURATIONS, contractSuite, runOnCluster } from "./cluster_steps.ts";
 import { execute } from "./execute.ts";
-import { CC, CHROMIUM, ELLE, GIT, GO, GO_SERVERS, JSR, KVPROTO, NGINX } from "./prerequisites.ts";
+import { CC, CHROMIUM, ELLE, GIT, GO, NGINX, RCLONE } from "./prerequisites.ts";
 import { FAILED, PASSED, type Step } from "./step.ts";
 import { passedTests, REPORTS, runSuite, RUNTIMES, type Suite, testFiles } from "./suite.ts";
 
@@ -21,7 +19,6 @@ const INSTALLED = "install runtimes";
 const INSTALLED_OLD = "install Node 22";
 const BUILT = "build Go programs";
 const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
-const WITH_GO_SERVERS: Traits = { ...WITH_GO, prerequisites: [GO, GO_SERVERS] };
 
 /** The CPU load of a step that mostly waits for servers or timers, and of one that waits part of the time. */
 const WAITING = 0.35;
@@ -104,43 +101,15 @@ function buildGo(): Step {
     // Without a build cache it takes every core for minutes.
     isAlone: true,
     run: async () => {
-      for (const folder of ["tests/interop/go", "tests/checkers/go", "bench/go", "tests/offsite/go"]) {
+      for (const folder of ["tests/interop/go", "tests/checkers/go", "bench/go"]) {
         const program = await goProgram(folder);
         if (program.state === "absent") assert.fail(`Cannot build ${folder}: ${program.reason}`);
       }
-      // These checks build the programs. The steps that need a missing one report it.
-      await GO_SERVERS.isPresent();
+      // This check builds Elle. If its module is unavailable, the step that needs it says so.
       if (await CC.isPresent()) await ELLE.isPresent();
       return PASSED;
     },
   };
-}
-
-function goServerSteps(): Step[] {
-  return CONFIGURATIONS.map(([apiVersion, mode], turn) => {
-    const name = `Go servers, ${apiVersion} ${mode}`;
-    const suites = RUNTIMES.map((runtime, index) => {
-      const suite = contractSuite(mode, runtime, shardOf(turn + index));
-      // One runtime per configuration uses the edge transport, each time with another shard.
-      return index === turn % RUNTIMES.length
-        ? { ...suite, env: { ...suite.env, TIKV_TRANSPORT: "edge" } }
-        : suite;
-    });
-    if (apiVersion === "v2" && mode === "txn") suites.push(adapterSuite());
-    if (apiVersion === "v1ttl") {
-      suites.push({ name: "client-go", runtime: "deno", files: testFiles("interop/differential_test.ts") });
-    }
-    return {
-      name,
-      ...WITH_GO_SERVERS,
-      load: WAITING,
-      files: suites.flatMap(({ files }) => files),
-      run: async (print) => {
-        const binaries = await goBinaries() ?? assert.fail("The Go test servers are unavailable");
-        return await runOnCluster({ binaries, apiVersion, stores: 3 }, { name, suites, print });
-      },
-    };
-  });
 }
 
 /** Runs last: it needs the names of all tests that have passed. */
@@ -168,7 +137,6 @@ const LOCK_SWEEP = testFiles("protocol/txn/locks/lock_faults_test.ts");
 const OWNERSHIP = testFiles("protocol/ownership/buffer_ownership_test.ts");
 const MEMORY = testFiles("protocol/client/memory_cost_test.ts");
 const SIMULATOR = testFiles("simulation/simulator_test.ts");
-const SERVER_CHAOS = testFiles("chaos/processes_test.ts", "chaos/services_test.ts");
 const LIST_APPEND = testFiles("checkers/list_append_test.ts");
 const JSR_ROUTE = testFiles("pack/jsr_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
@@ -230,9 +198,7 @@ export const ALL_STEPS: readonly Step[] = [
   install(INSTALLED_OLD, ["node22", "oldestNode"]),
   buildGo(),
   ...QUICK_TESTS,
-  ...goServerSteps(),
-  suite("chaos on Go servers", "deno", { files: SERVER_CHAOS, ...WITH_GO_SERVERS, load: MIXED }),
-  suite("chaos", "deno", { files: except(testFiles("chaos"), SERVER_CHAOS), load: MIXED }),
+  suite("chaos", "deno", { files: testFiles("chaos/data_dir_test.ts"), load: MIXED }),
   ...sharded("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
   suite("contract on 8.5", "deno", { files: testFiles("contract/playground_lts_test.ts"), load: WAITING }),
   suite("connect-node", "node", {
@@ -265,7 +231,7 @@ export const ALL_STEPS: readonly Step[] = [
     load: MIXED,
   }),
   suite("backup", "deno", { files: BACKUP, load: WAITING }),
-  suite("off-site backup", "deno", { files: testFiles("offsite"), ...WITH_GO, load: WAITING }),
+  suite("off-site backup", "deno", { files: testFiles("offsite"), prerequisites: [RCLONE], load: WAITING }),
   suite("integrations", "deno", { files: testFiles("integrations"), load: MIXED }),
   ...RUNTIMES.map((runtime, index) =>
     suite("interop with client-go", runtime, {
@@ -287,13 +253,11 @@ export const ALL_STEPS: readonly Step[] = [
   ...everywhere("memory", { files: MEMORY }),
   suite("JSR", "deno", { files: JSR_ROUTE }),
   command("generated code", ["task", "gen", "--check", "gen"], { prerequisites: [GO] }),
-  command("protobuf definitions", ["task", "gen", "--check", "proto"], { prerequisites: [GO, KVPROTO] }),
+  command("protobuf definitions", ["run", "-A", "tools/gen/compare_kvproto.ts"], { prerequisites: [GO] }),
   ...once("Porcupine and replay", { files: except(testFiles("checkers"), LIST_APPEND), ...WITH_GO }),
   ...once("Elle", { files: LIST_APPEND, ...WITH_GO, prerequisites: [GO, CC, ELLE] }),
   suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),
-  command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"], {
-    prerequisites: [JSR],
-  }),
+  command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"]),
   demo("node22"),
   parity(),
 ];

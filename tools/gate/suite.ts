@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { parseJunit } from "./junit.ts";
 import { CACHE_DIR, runtimeBinary, type RuntimeName } from "../runtimes.ts";
 import { execute, ROOT } from "./execute.ts";
-import { FAILED, type Outcome, type Print, sum } from "./step.ts";
+import { FAILED, type Outcome, PASSED, type Print, skippedOutcome, sum } from "./step.ts";
 
 /** The runtimes that every portable test runs in. */
 export const RUNTIMES: readonly RuntimeName[] = ["deno", "bun", "node"];
@@ -49,18 +49,20 @@ export async function runSuite({ name, runtime, files, env }: Suite, print: Prin
   const args = [...runnerArguments(runtime, report), entry];
   const { success, text } = await execute(await runtimeBinary(runtime), args, { env, log });
 
-  const outcome = { passed: 0, failed: 0, skipped: 0 };
+  const outcomes: Outcome[] = [];
   let isComplete = false;
   for (const result of parseJunit(await readFile(report, "utf8").catch(() => ""))) {
     if (result.name === LAST_TEST && result.status === "passed") {
       isComplete = success;
       continue;
     }
-    outcome[result.status]++;
+    if (result.status === "skipped") outcomes.push(skippedOutcome(`the test "${result.name}"`));
+    else outcomes.push(result.status === "passed" ? PASSED : FAILED);
     if (result.status === "passed") passedTests.add(result.name);
     if (result.status === "failed") print(`  FAILED ${result.name}\n${result.message.slice(0, 2_000)}`);
     if (result.status === "skipped") print(`  skipped: ${result.name}`);
   }
+  const outcome = sum(outcomes);
   const omitted = [...text.matchAll(/^not applicable: (\d+), .* lacks "(.+?)"/gm)];
   if (omitted.length > 0) {
     print(`  not applicable: ${omitted.map(([, count, need]) => `${need} ${count}`).join(", ")}`);
