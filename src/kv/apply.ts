@@ -22,6 +22,7 @@ import {
 import type { MessageQueue } from "./queue.ts";
 import { decodeV8 } from "./v8_read.ts";
 import { encodeV8 } from "./v8_write.ts";
+import { takeVersionstamps } from "./versionstamp.ts";
 
 /** A write in the write queue. All writes of a batch belong to one database. */
 export interface QueuedWrite {
@@ -65,14 +66,11 @@ export async function applyWrites(
   firstWrite.hasTriedInsert = true;
   const readOps = batch.flatMap(({ write }) => [...write.checks, ...write.mutations.filter(isAtomicOp)]);
   const readKeys = new KeyMap(readOps.map(({ key }) => [key, store.storedKey(key)]));
-  // Each write needs a distinct versionstamp. All versionstamps are between startTs and commitTs, so they
-  // increase monotonically per key. The client fetches them in one TSO batch.
-  const [storedRows, extraTimestamps] = await Promise.all([
+  const [storedRows, versionstamps] = await Promise.all([
     isInsert || readKeys.size === 0 ? [] : entries.batchGet(readKeys.keys()),
-    Promise.all(otherWrites.map(timestamp)),
+    takeVersionstamps(txn, { count: batch.length, timestamp }),
     Promise.all(batch.flatMap(({ write }) => write.blobReads ?? [])),
   ]);
-  const versionstamps = [txn.startTs, ...extraTimestamps.sort((a, b) => a < b ? -1 : 1)];
   const rows = new KeyMap<KvRow | undefined>(storedRows);
   const changes = new KeyMap<RowUpdate>();
   const outcomes = batch.map(({ write }, i): AppliedWrite => {

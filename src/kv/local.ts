@@ -12,6 +12,8 @@ import { type AppliedWrite, applyWrites, type QueuedWrite } from "./apply.ts";
 /** The write queue, the listeners for local writes and the last snapshot of a client. */
 export class LocalState {
   readonly writes: WriteQueue<QueuedWrite, AppliedWrite>;
+  /** Returns a new timestamp from PD, also during a graceful close. */
+  readonly timestamp: () => Promise<Timestamp>;
   readonly #client: Client;
   readonly #listeners = new Map<string, Set<(versionstamp: Timestamp) => void>>();
   #lastSnapshot: { readonly ts: Timestamp; readonly atMs: number; readonly generation: number } | undefined;
@@ -26,17 +28,16 @@ export class LocalState {
   private constructor(client: Client) {
     this.#client = client;
     const { draining = client } = getInternals(client);
-    const timestamp = async (): Promise<Timestamp> =>
+    this.timestamp = async () =>
       client.isClosed ? await draining.transaction(({ startTs }) => startTs) : (await client.snapshot()).ts;
     this.writes = new WriteQueue(client, {
       draining,
       // An insert can fail with `key-exists` on an expired entry, so retry; the next attempt reads the key.
       retriesOn: (error) => kindOf(error) === "key-exists",
-      apply: (txn, batch) => applyWrites(txn, batch, timestamp),
+      apply: (txn, batch) => applyWrites(txn, batch, this.timestamp),
       sizeOf: ({ bytes }) => bytes,
       isNoOp: ({ versionstamp }) => versionstamp === undefined,
-      // Must be optimistic: a pessimistic transaction can overwrite a write with a later startTs, which would
-      // make the key's versionstamp decrease.
+      // Must be optimistic: a pessimistic `lock()` would accept a write to a checked key after the check.
       transaction: { mode: "optimistic", maxAttempts: Infinity },
     });
   }

@@ -15,11 +15,15 @@ import { queryOutcome, type WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf, type Timestamp } from "../types.ts";
 import type { Message } from "./request.ts";
 import { ENCODING, type KvEntries } from "./row.ts";
+import { takeVersionstamps } from "./versionstamp.ts";
 
 export interface QueueStore {
   readonly client: Client;
   readonly entries: KvEntries;
-  readonly local: { publish(topics: readonly string[], versionstamp: Timestamp): void };
+  readonly local: {
+    readonly timestamp: () => Promise<Timestamp>;
+    publish(topics: readonly string[], versionstamp: Timestamp): void;
+  };
   readonly queueTopic: string;
   topicOf(key: Uint8Array): string;
 }
@@ -157,10 +161,10 @@ export class MessageQueue {
     // A poll can commit while the client closes. Its leases must be released, or they would count as failed attempts.
     const { draining = store.client } = getInternals(store.client);
     const client: WriteQueueClient = store.client.isClosed ? draining : store.client;
-    const versionstamp = await client.transaction(async (txn) => {
+    const readTs = await client.transaction(async (txn) => {
       const messages = this.#messagesIn(txn);
       const [key] = (await messages.batchGet(lease.keys)).keys();
-      if (key === undefined) return txn.startTs;
+      if (key === undefined) return txn.readTs;
       messages.delete(key);
       const keyDueIn = (ms: number): MessageKey => [timeAfter(txn.readTs, ms), key[1], key[2]];
       if (action === "renew") {
@@ -170,19 +174,17 @@ export class MessageQueue {
       else if (action === "fail" && waitMs !== undefined) {
         messages.put(keyDueIn(waitMs), { ...message, backoffMs, isLeased: false });
       }
-      for (const undeliveredKey of undeliveredKeys) {
-        store.entries.in(txn).put(undeliveredKey, {
-          encoding: ENCODING.v8,
-          data: message.payload,
-          versionstamp: txn.startTs,
-        });
+      if (undeliveredKeys.length > 0) {
+        const [versionstamp] = await takeVersionstamps(txn, { count: 1, timestamp: store.local.timestamp });
+        const row = { encoding: ENCODING.v8, data: message.payload, versionstamp: versionstamp as Timestamp };
+        for (const undeliveredKey of undeliveredKeys) store.entries.in(txn).put(undeliveredKey, row);
       }
-      return txn.startTs;
+      return txn.readTs;
     }, { mode: "optimistic", isolation: "snapshot" });
     if (action === "renew" || action === "ack") return;
     store.local.publish(
       [store.queueTopic, ...undeliveredKeys.map((key) => store.topicOf(key))],
-      versionstamp,
+      readTs,
     );
   }
 

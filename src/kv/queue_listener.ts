@@ -2,8 +2,8 @@
 // The loop behind `listenQueue()`.
 //
 // Delivered messages leave MVCC tombstones, so each poll starts at a low watermark, below which the queue was
-// empty. A message's key derives from its startTs, so it may commit below the watermark. Local writes and the
-// change feed then lower the watermark; without a feed, periodic rescans do.
+// empty. A message's key derives from a timestamp before its commit, so it may commit below the watermark.
+// Local writes and the change feed then lower the watermark; without a feed, periodic rescans do.
 
 import type { Clock } from "../async/time/clock.ts";
 import { type ClientInternals, getInternals } from "../client/internals.ts";
