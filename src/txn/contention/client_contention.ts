@@ -3,6 +3,7 @@
 import type { Clock } from "../../async/time/clock.ts";
 import { ContendedKeys } from "./contended_keys.ts";
 import { KeyQueue } from "./key_queue.ts";
+import { StalledKeys } from "./stalled_keys.ts";
 
 /** The contention state that the `transaction()` calls of one client share. */
 export class ClientContention {
@@ -10,10 +11,7 @@ export class ClientContention {
   /** The keys that other clients contend for. A permit does not exclude those clients. */
   readonly remoteKeys: ContendedKeys;
   readonly queue: KeyQueue;
-  /** The keys whose pre-lock was not granted in time. */
-  readonly stalledKeys: ContendedKeys;
-  /** Admits one attempt per stalled key to wait for it in TiKV. */
-  readonly stallQueue: KeyQueue;
+  readonly stalledKeys: StalledKeys;
   /** The startTs of the latest commit attempts. */
   readonly localTxns: bigint[] = [];
 
@@ -21,8 +19,7 @@ export class ClientContention {
     this.clock = clock;
     this.remoteKeys = new ContendedKeys(clock);
     this.queue = new KeyQueue(clock, this.remoteKeys);
-    this.stalledKeys = new ContendedKeys(clock);
-    this.stallQueue = new KeyQueue(clock, this.stalledKeys);
+    this.stalledKeys = new StalledKeys(clock);
   }
 
   isContended(key: Uint8Array): boolean {

@@ -35,10 +35,6 @@ export class ContendedKeys {
     this.#marks.set(key, { uncontendedLocks: 0, busyUntil, expiresAt: this.#expiresAt });
   }
 
-  delete(key: Uint8Array): void {
-    this.#marks.delete(key);
-  }
-
   recordUncontendedLock(key: Uint8Array): void {
     const mark = this.#marks.get(key);
     if (mark !== undefined && ++mark.uncontendedLocks === MAX_UNCONTENDED_LOCKS) this.#marks.delete(key);

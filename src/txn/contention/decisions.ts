@@ -54,4 +54,35 @@ export function isMarked({ access, isStable }: Omit<KeyFacts, "isRemote">, isCon
   return isStable === undefined ? access === "update" : isStable && (isConflictKey || access !== "read");
 }
 
+/** What is known about a stalled key that a retry is predicted to need. */
+export interface StallFacts {
+  readonly access: Access | undefined;
+  /** How long one transaction has been seen to hold the key. */
+  readonly heldMs: number;
+  /** A longer hold is not just another retry's turn in a lock queue. */
+  readonly slowMs: number;
+  /** Whether the callback's last run began while that transaction held the key. */
+  readonly isConfirmed: boolean;
+  readonly isConflictKey: boolean;
+  /** Whether the call has waited for stalled keys that it would lose, or has skipped this key before. */
+  readonly hasInvested: boolean;
+  readonly canRetry: boolean;
+  /** The time until the call's deadline. */
+  readonly remainingMs: number;
+}
+
+/**
+ * Whether a retry runs its callback without a stalled key, to find out if it still needs it. If it does, that
+ * costs an attempt and the place in TiKV's queue. When these are valuable, it first waits half its time.
+ */
+export function skipsStalledKey(facts: StallFacts): boolean {
+  const { access, heldMs, slowMs, isConfirmed, isConflictKey, hasInvested, canRetry, remainingMs } = facts;
+  if (heldMs < slowMs) return false;
+  // A lock does not block reads, and a key that is rarely unlocked rarely changes.
+  if (access === "read") return true;
+  if (isConfirmed) return false;
+  if (canRetry && !hasInvested) return true;
+  return heldMs >= remainingMs && (canRetry || isConflictKey);
+}
+
 const MAX_UNLOCKED_READS = 8;

@@ -13,7 +13,8 @@ import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
-import type { Timestamp } from "../../types.ts";
+import { physicalMsOf, type Timestamp } from "../../types.ts";
+import { elapsedMsOf } from "../context.ts";
 import { MAX_ORDERED_KEYS } from "../pessimistic/ordered_locks.ts";
 import { type LockedKey, PLAIN_LOCK } from "../pessimistic/pessimistic_request.ts";
 import { readConflictError } from "../serializable/conflict.ts";
@@ -22,49 +23,63 @@ import type { ReadWriteSet } from "./prediction.ts";
 
 /** Equals the TTL of a small prewrite, so that a crash blocks the keys no longer than a prewrite would. */
 export const PRE_LOCK_TTL_MS = 3_000;
+/** The longest wait for one pre-lock, and so for how long a locked key delays the other keys of a retry. */
+export const LOCK_WAIT_MS = 300;
 /** The timeout for locking one batch, so that a silent store cannot block the keys of the others. */
 export const MAX_BATCH_MS = 5_000;
 
 export interface PreLockOptions {
   readonly operation: Operation;
-  /** Locked one after the other, each in key order, waiting up to `waitMs` per key. */
+  /** Locked one after the other, each in key order. */
   readonly groups: readonly Uint8Array[][];
-  readonly waitMs: number;
   readonly prediction: ReadWriteSet;
   readonly hasPrivatePrimary: boolean;
-  /** A key that is locked before the groups, without a limit on the wait. */
-  readonly stall: { readonly key: Uint8Array; readonly onLocked: () => void } | undefined;
+  /** The pre-locks that an earlier call acquired and that are still held. */
+  readonly kept: readonly LockedKey[];
+  /** A key that is locked before the groups. */
+  readonly stall: { readonly key: Uint8Array; readonly onLocked: (locks: LockedKey[]) => void } | undefined;
 }
 
 /** Acquires the pre-locks, and moves the read timestamp past them. */
 export async function preLock(data: TransactionData, options: PreLockOptions): Promise<void> {
   const { txn, settings: { fairLocking: isFair }, locks, reads } = data;
-  const { operation, groups, waitMs, stall, prediction, prediction: { pointReads } } = options;
+  const { operation, groups, kept, stall, prediction, prediction: { pointReads } } = options;
   const keys = new KeySet(groups.flat());
   // Request values only if they save all the point reads. Otherwise one BatchGet reads them.
   const returnsValues = pointReads.length > 0 && keys.size <= MAX_ORDERED_KEYS &&
     pointReads.every((key) => keys.has(key));
-  const base = { ...PLAIN_LOCK, returnsValues, checksExistence: !returnsValues, isFair };
-  const lock = (batch: readonly Uint8Array[], waitMs: number): Promise<LockedKey[]> => {
-    const targets = batch.map((key) => ({ key, shouldNotExist: false }));
-    const deadline = waitMs === Infinity ? undefined : operation.deadline.within(MAX_BATCH_MS);
-    const recentTs = locks.forUpdateTs === 0n ? txn.startTs : undefined;
-    return locks.lock(targets, { ...base, waitMs, recentTs, isPreLock: true }, operation.fork({ deadline }));
+  const base = {
+    ...PLAIN_LOCK,
+    returnsValues,
+    checksExistence: !returnsValues,
+    isFair,
+    waitMs: LOCK_WAIT_MS,
   };
-  if (options.hasPrivatePrimary) {
+  const lock = (batch: readonly Uint8Array[]): Promise<LockedKey[]> => {
+    const targets = batch.map((key) => ({ key, shouldNotExist: false }));
+    const deadline = operation.deadline.within(MAX_BATCH_MS);
+    const recentTs = locks.forUpdateTs === 0n ? txn.startTs : undefined;
+    return locks.lock(targets, { ...base, recentTs, isPreLock: true }, operation.fork({ deadline }));
+  };
+  const [first = stall?.key] = keys;
+  if (options.hasPrivatePrimary && first !== undefined && !locks.hasPreLocks) {
     // A key next to the others that no other transaction needs. As the primary, it is never released early.
-    const [first] = keys;
-    await lock([concatBytes((first as Uint8Array).subarray(0, 256), utf8Encode(`\0${txn.startTs}`))], waitMs);
+    await lock([concatBytes(first.subarray(0, 256), utf8Encode(`\0${txn.startTs}`))]);
   }
-  const locked = stall === undefined ? [] : await lock([stall.key], Infinity);
-  stall?.onLocked();
+  const locked = [...kept];
+  if (stall !== undefined) {
+    const stalledLocks = await lock([stall.key]);
+    locked.push(...stalledLocks);
+    stall.onLocked(stalledLocks);
+  }
   for (const group of groups.map((group) => group.toSorted(compareBytes))) {
-    while (group.length > 0) locked.push(...await lock(group.splice(0, MAX_ORDERED_KEYS), waitMs));
+    while (group.length > 0) locked.push(...await lock(group.splice(0, MAX_ORDERED_KEYS)));
   }
-  // A TSO request prolongs the hold on the keys, and is needed only to keep the snapshot of other keys recent,
-  // or to move readTs past startTs, which makes the commit pessimistic.
+  // A TSO request prolongs the hold on the keys, and is needed only to keep the snapshot recent, or to move
+  // readTs past startTs, which makes the commit pessimistic.
   const hasOtherKeys = prediction.hasScan || !returnsValues || keys.size < prediction.keys.size;
-  const needsTs = hasOtherKeys || locks.forUpdateTs === txn.startTs;
+  const ageMs = elapsedMsOf(txn) + physicalMsOf(txn.startTs) - physicalMsOf(locks.forUpdateTs as Timestamp);
+  const needsTs = hasOtherKeys || ageMs > MAX_READ_TS_AGE_MS || locks.forUpdateTs === txn.startTs;
   const ts = needsTs ? await txn.session.oracle.timestamp(operation) : 0n;
   data.assertActive("lock keys");
   reads.setTs((ts > locks.forUpdateTs ? ts : locks.forUpdateTs) as Timestamp, locked, new KeySet(pointReads));
@@ -93,3 +108,6 @@ export async function confirmLockValues(data: TransactionData, operation: Operat
   }
   reads.lockValues = [];
 }
+
+/** Callbacks use readTs as the current time. PD's own clock advances in steps of 50 ms. */
+const MAX_READ_TS_AGE_MS = 200;

@@ -7,6 +7,7 @@ import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import { sentinelKeyOf } from "../serializable/range_queue.ts";
 import type { TransactionData } from "../transaction/data.ts";
 import type { ClientContention } from "./client_contention.ts";
+import type { StallHistory } from "./stall_history.ts";
 
 /**
  * How an attempt accessed a key. A scanned range is represented by its sentinel key; see `range_queue.ts`.
@@ -31,6 +32,9 @@ export interface Prediction extends ReadWriteSet {
   readonly stableKeys: KeySet | undefined;
   readonly conflictKeys: KeySet;
   readonly leaseMs: number;
+  /** When the failed attempt called its callback. */
+  readonly calledAt: number;
+  readonly stalls: StallHistory;
   /** The error, if the retry will wait in a queue and so needs no backoff. */
   readonly queuedError: unknown;
 }

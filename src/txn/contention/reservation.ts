@@ -13,8 +13,11 @@
 // - A reservation never changes a transaction's mode or the conflicts that its commit detects. A wrong
 //   prediction or an early release costs only a retry.
 // - Every wait that holds a reservation is bounded. If a pre-lock is not granted in time, the attempt returns
-//   to `unreserved` and marks the key as stalled. One attempt then waits for that key alone and locks it
-//   first, and the others that need it wait for that attempt.
+//   to `unreserved` and marks the key as stalled. One attempt then waits for that key and locks it first, and
+//   the others that need it wait for that attempt. Meanwhile it holds no keys, except stalled ones that it
+//   would otherwise never get together (`stall_history.ts`).
+// - A prediction alone does not justify waiting for a slow holder. The attempt skips that key, and the next
+//   one waits for it only if the callback has needed it again.
 // - A lease bounds the callback, and a long wait for any other lock releases the reservation. A commit fails
 //   on a lock instead of waiting, unless it is the last attempt.
 // - A transaction that a reserved callback starts, on any client, goes to the front of its queue. It releases
@@ -27,28 +30,21 @@ import { KeySet } from "../../bytes/key_map.ts";
 import { DeadlockError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import type { BackgroundTask } from "../context.ts";
 import { lockConflictError } from "../locks/write_error.ts";
+import type { LockedKey } from "../pessimistic/pessimistic_request.ts";
 import { conflictKeysOf, retryReasonOf } from "../retry.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
-import type { ClientContention } from "./client_contention.ts";
-import { chooseLocks, commitActionOf, isMarked, type ReservationState } from "./decisions.ts";
+import { commitActionOf, isMarked, type ReservationState } from "./decisions.ts";
 import { LEASE_MS, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
 import { MAX_BATCH_MS, preLock } from "./pre_locks.ts";
 import { type Prediction, type ReadWriteSet, readWriteSetOf } from "./prediction.ts";
-
-export interface ReservationOptions {
-  readonly contention: ClientContention;
-  readonly prediction: Prediction | undefined;
-  readonly canRetry: boolean;
-  /** False for a pipelined transaction. */
-  readonly canLock: boolean;
-  /** Whether the attempt may wait for other locks, and must then be able to release all its pre-locks. */
-  readonly hasPrivatePrimary: boolean;
-}
+import { type ReservationOptions, ReservationPlan } from "./reservation_plan.ts";
+import { StallHistory } from "./stall_history.ts";
+import { takeTurn } from "./stalled_keys.ts";
 
 type State =
   | { readonly name: Exclude<ReservationState, "permitted" | "locked">; readonly permit?: undefined }
-  | { readonly name: "permitted" | "locked"; readonly permit: Permit; readonly stalledKey?: Uint8Array };
+  | { readonly name: "permitted" | "locked"; readonly permit: Permit };
 
 /** The permit and the pre-locks of one attempt. */
 export class Reservation implements AttemptHooks {
@@ -62,14 +58,17 @@ export class Reservation implements AttemptHooks {
   #state: State = { name: "unreserved" };
   /** The transaction of a retry that has not ended. */
   #core: TransactionCore | undefined;
-  /** The keys to pre-lock, one group after the other. */
-  #lockGroups: readonly Uint8Array[][] = [];
+  /** Undefined in a first attempt. */
+  #plan: ReservationPlan | undefined;
+  /** The stalled key to lock next. */
+  #turn: { readonly key: Uint8Array; readonly end: (() => void) | undefined } | undefined;
   /** Taken before the commit adds the pre-locks to the write buffer. */
   #accessed: ReadWriteSet | undefined;
   #isRequeued = false;
   readonly #createdAt: number;
-  /** When the callback was called, plus the time spent in the transactions that it started. */
   #calledAt = Infinity;
+  /** The time spent in the transactions that the callback started. */
+  #nestedMs = 0;
 
   constructor(options: ReservationOptions) {
     this.#options = options;
@@ -78,23 +77,17 @@ export class Reservation implements AttemptHooks {
   }
 
   get hasPreLocks(): boolean {
-    return this.#lockGroups.length > 0;
+    return this.#plan !== undefined && this.#plan.lockGroups.length > 0;
   }
 
   /** Acquires the permit, and chooses the keys to pre-lock. After `pessimisticAfter`, conflicts come first. */
   async reserve(prediction: Prediction, deadline: Deadline, { isEscalated = false }): Promise<void> {
-    const { contention: { remoteKeys }, canRetry, canLock } = this.#options;
     if (isEscalated) {
       for (const key of prediction.conflictKeys) prediction.keys.set(key, "update");
     }
-    const stalledKey = await this.#acquire(prediction, deadline);
-    if (!canLock) return;
-    const facts = Array.from(prediction.keys, ([key, access]) => (
-      { key, access, isStable: prediction.stableKeys?.has(key), isRemote: remoteKeys.has(key) }
-    ));
-    const isForced = isEscalated || !canRetry;
-    const groups = chooseLocks(facts, { isForced }).map((group) => group.map(({ key }) => key));
-    this.#lockGroups = [...groups, stalledKey ? [stalledKey] : []].filter(({ length }) => length > 0);
+    const plan = this.#plan = new ReservationPlan(prediction, this.#options);
+    await this.#acquire(plan, deadline);
+    if (this.#options.canLock) plan.chooseLocks({ isEscalated, stalledKey: this.#turn?.key });
   }
 
   /** Returns the previous permit holders that have committed by `readTs`, but whose locks may still exist. */
@@ -106,11 +99,11 @@ export class Reservation implements AttemptHooks {
 
   /** Acquires the pre-locks, and prefetches the previous attempt's point reads unless its keys vary. */
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
-    const { prediction } = this.#options;
-    if (prediction === undefined) return;
+    const plan = this.#plan;
+    if (plan === undefined) return;
     this.#core = core;
-    if (this.hasPreLocks) await core.runLocking(operation, () => this.#lock(core, prediction, operation));
-    const { pointReads, keys, stableKeys = keys } = prediction;
+    if (this.hasPreLocks) await core.runLocking(operation, () => this.#lock(core, plan, operation));
+    const { pointReads, keys, stableKeys = keys } = plan.prediction;
     if (pointReads.length < 2 || stableKeys.size < keys.size) return;
     await core.reads.snapshot.batchGet(pointReads, operation);
   }
@@ -132,10 +125,11 @@ export class Reservation implements AttemptHooks {
   /** Releases the permit once the attempt's locks are gone, so that the next waiter's reads do not back off. */
   end(): void {
     const [{ permit }, core, outer] = [this.#state, this.#core, this.#enclosing];
-    if (outer !== undefined) outer.#calledAt += this.#options.contention.clock.now() - this.#createdAt;
+    if (outer !== undefined) outer.#nestedMs += this.#options.contention.clock.now() - this.#createdAt;
     // A timer that the callback has started can retain this object.
     this.#core = this.#enclosing = undefined;
     this.#state = { name: "ended" };
+    this.#turn?.end?.();
     // Without pre-locks, the next waiter starts at the commit point. With them, it would block on the locks.
     const commitTs = core?.state.name === "committed" && core.state.commitTs;
     const handsOver = commitTs && this.#tasks.length > 0 && !this.hasPreLocks;
@@ -198,72 +192,92 @@ export class Reservation implements AttemptHooks {
     // Stable keys and those of later conflicts accumulate, so that a callback that picks new keys converges too.
     for (const key of conflictKeys) stableKeys?.add(key);
     for (const [key, access] of previous?.keys ?? []) {
-      if (previous?.stableKeys?.has(key) && stableKeys?.tryAdd(key)) keys.add(key, access);
+      const isKept = previous?.stableKeys?.has(key) && !this.#plan?.skippedKeys.has(key);
+      if (isKept && stableKeys?.tryAdd(key)) keys.add(key, access);
     }
-    const durationMs = contention.clock.now() - this.#calledAt;
+    const durationMs = contention.clock.now() - this.#calledAt - this.#nestedMs;
     const leaseMs = Math.max(previous?.leaseMs ?? LEASE_MS, LEASE_MS + 2 * durationMs);
     const queuedError = (this.#isRequeued || (marked.length > 0 && !previous)) && reason;
-    this.next = { ...rest, keys, sentinelKey, stableKeys, conflictKeys, leaseMs, queuedError };
+    const [calledAt, stalls] = [this.#calledAt, previous?.stalls ?? new StallHistory(contention.clock)];
+    this.next = {
+      ...rest,
+      keys,
+      sentinelKey,
+      stableKeys,
+      conflictKeys,
+      leaseMs,
+      calledAt,
+      stalls,
+      queuedError,
+    };
   }
 
-  /** Waits for a permit on the predicted keys or, if one is stalled, for the turn to lock it, and returns it. */
-  async #acquire(prediction: Prediction, deadline: Deadline): Promise<Uint8Array | undefined> {
-    const { contention: { queue, remoteKeys, stallQueue, stalledKeys }, canLock } = this.#options;
-    // Locks are acquired in key order, so overlapping scans wait longest at the lowest rows. If they shared
-    // contended rows, those at higher rows would overtake them until all callers were queued there.
-    const claims = Array.from(prediction.keys, ([key, access]) => (
-      { key, isWrite: access !== "read" || (prediction.hasScan && remoteKeys.has(key)) }
-    ));
-    const neededKeys = claims.flatMap(({ key, isWrite }) => isWrite ? key : []).concat(...this.#lockGroups);
-    const findStalled = () => neededKeys.find((key) => canLock && stalledKeys.has(key));
+  /** Waits for a permit on the predicted keys or, if one is stalled, for the turn to lock it. */
+  async #acquire(plan: ReservationPlan, deadline: Deadline, keptKeys?: KeySet): Promise<void> {
+    const [{ queue }, { prediction }] = [this.#options.contention, plan];
     // A call waits for the whole queue only once.
     const isInner = this.#enclosing !== undefined && this.#enclosing.#state.permit !== undefined;
     for (;;) {
-      const stalledKey = findStalled();
-      const permit = stalledKey === undefined
-        ? await queue.acquire(claims.slice(0, MAX_CLAIMS), deadline, isInner || !!prediction.stableKeys)
-        : await stallQueue.acquire([{ key: stalledKey, isWrite: true }], deadline);
-      if (stalledKey === findStalled()) {
-        this.#state = { name: "permitted", permit, ...stalledKey && { stalledKey } };
+      const stall = plan.nextStall(deadline, keptKeys);
+      if (stall !== undefined) prediction.stalls.onWait(stall);
+      // An attempt that holds locks waits only in TiKV, which detects deadlocks.
+      if (stall?.turn !== undefined && keptKeys === undefined) {
+        await deadline.race(stall.turn, QUEUE_WAIT_ACTION);
+        continue;
+      }
+      this.#turn = stall && { key: stall.key, end: stall.turn ? undefined : takeTurn(stall) };
+      const claims = stall === undefined && keptKeys === undefined ? plan.claims().slice(0, MAX_CLAIMS) : [];
+      const permit = await queue.acquire(claims, deadline, isInner || !!prediction.stableKeys);
+      if (claims.length === 0 || plan.nextStall(deadline, undefined) === undefined) {
+        this.#state = { name: "permitted", permit };
         permit.renew(prediction.leaseMs);
-        return stalledKey;
+        return;
       }
       permit.release();
     }
   }
 
   /** Moves to `locked`, or to `released` if a store is too slow to grant the locks. */
-  async #lock(core: TransactionCore, prediction: Prediction, operation: Operation): Promise<void> {
-    const [{ txn, locks }, groups] = [core, this.#lockGroups];
+  async #lock(core: TransactionCore, plan: ReservationPlan, operation: Operation): Promise<void> {
+    const [{ txn, locks }, { prediction }] = [core, plan];
     const { contention: { stalledKeys }, hasPrivatePrimary } = this.#options;
-    for (let stalls = 0; this.#state.name === "permitted"; stalls++) {
-      const { permit, stalledKey: key } = this.#state;
-      const waitMs = Math.min(LOCK_WAIT_MS * 2 ** stalls, MAX_WAIT_MS);
-      const stall = key && {
-        key,
-        onLocked: () => {
-          stalledKeys.delete(key);
-          permit.release();
+    let kept: LockedKey[] = [];
+    while (this.#state.name === "permitted") {
+      const [{ permit }, turn, groups] = [this.#state, this.#turn, plan.lockGroups];
+      const stall = turn && {
+        key: turn.key,
+        onLocked: (locked: LockedKey[]) => {
+          kept = [...kept, ...locked];
+          prediction.stalls.onLocked();
+          stalledKeys.delete(turn.key);
+          turn.end?.();
         },
       };
       await this.#awaitPredecessors(operation);
       permit.renew(MAX_BATCH_MS);
       try {
-        await preLock(core, { groups, prediction, hasPrivatePrimary, waitMs, stall, operation });
+        await preLock(core, { groups, prediction, hasPrivatePrimary, kept, stall, operation });
         this.#state = { name: "locked", permit };
         permit.renew(prediction.leaseMs, () => this.release());
       } catch (error) {
-        // Renew the mark, so that the next waiter takes over without reserving its other keys.
-        if (stall && !locks.isPreLocked(stall.key)) stalledKeys.add(stall.key);
         const isStalled = error instanceof LockWaitTimeoutError || error instanceof DeadlockError;
         // The batch's timeout has the kind of its longest backoff, such as `region-unavailable` in a failover.
         const isSlow = TikvError.is(error) && error.retry === "call" && !operation.deadline.isExpired();
         if (!isStalled && !isSlow) throw error;
-        if (isStalled) stalledKeys.add(error.key);
-        locks.releasePreLocks({ keepsPrimary: false });
+        if (isStalled) stalledKeys.add(error.key, error.lockTs);
+        if (!(error instanceof LockWaitTimeoutError && prediction.stalls.keepsKeys)) kept = [];
+        const keptKeys = kept.length > 0 ? new KeySet(kept.map(({ target }) => target.key)) : undefined;
+        // Without a private primary, the first kept key is the primary.
+        locks.releasePreLocks({
+          keepsPrimary: keptKeys !== undefined || (isStalled && hasPrivatePrimary),
+          keptKeys,
+        });
+        turn?.end?.();
         permit.release();
         this.#state = { name: isStalled ? "unreserved" : "released" };
-        if (isStalled) await this.#acquire(prediction, operation.deadline.withSignal(txn.session.closing));
+        if (isStalled) {
+          await this.#acquire(plan, operation.deadline.withSignal(txn.session.closing), keptKeys);
+        }
       }
     }
   }
@@ -271,7 +285,7 @@ export class Reservation implements AttemptHooks {
   /** Records whether the pre-locks were needed, and chooses how the commit checks the other keys. */
   #prepareLockedCommit({ txn, locks, buffer }: TransactionData, keys: ReadWriteSet["keys"]): void {
     const { contention: { remoteKeys }, prediction, hasPrivatePrimary } = this.#options;
-    for (const key of this.#lockGroups.flat()) {
+    for (const key of this.#plan?.lockGroups.flat() ?? []) {
       if (locks.isContended && keys.has(key)) remoteKeys.add(key, this.#calledAt - txn.beganAt);
       else remoteKeys.recordUncontendedLock(key);
     }
@@ -294,8 +308,5 @@ export class Reservation implements AttemptHooks {
 /** The reservation whose callback is running in the current async context. */
 const RUNNING = contextVariable<Reservation>();
 
-/** The longest wait for one pre-lock. It doubles after each stall, so that slow holders cannot starve a call. */
-const LOCK_WAIT_MS = 300;
-const MAX_WAIT_MS = 2_400;
 /** A permit covers at most this many keys, and larger first attempts do not queue. */
 const MAX_CLAIMS = 256;

@@ -185,14 +185,16 @@ export class PessimisticLocks {
   }
 
   /**
-   * Rolls back the pre-locks, except those that the running lock call has requested. The primary must be kept
-   * if the transaction may have other locks.
+   * Rolls back the pre-locks, except `keptKeys` and those that the running lock call has requested. The
+   * primary must be kept if the transaction may have other locks.
    */
-  releasePreLocks({ keepsPrimary }: { readonly keepsPrimary: boolean }): void {
+  releasePreLocks(
+    { keepsPrimary, keptKeys }: { readonly keepsPrimary: boolean; readonly keptKeys?: KeySet | undefined },
+  ): void {
     const primary = this.#primary;
     if (primary === undefined || !this.isPreLocked(primary)) return;
     const isKept = (key: Uint8Array): boolean =>
-      this.#requestedKeys?.has(key) || (keepsPrimary && equalBytes(key, primary));
+      keptKeys?.has(key) || this.#requestedKeys?.has(key) || (keepsPrimary && equalBytes(key, primary));
     this.#startRollback([...this.#preLocks?.keys() ?? []].filter((key) => !isKept(key)));
     if (!keepsPrimary) this.#forgetPrimary();
   }

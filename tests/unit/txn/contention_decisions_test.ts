@@ -7,6 +7,8 @@ import {
   commitActionOf,
   isMarked,
   type KeyFacts,
+  skipsStalledKey,
+  type StallFacts,
 } from "../../../src/txn/contention/decisions.ts";
 
 /** A key is its access, followed by `!` if other clients contend for it, `+` if stable and `-` if not. */
@@ -88,5 +90,34 @@ for (
 ) {
   test(`a conflict on another key or on "${key}" marks it as contended: ${expected}`, () => {
     assert.deepEqual([false, true].map((isConflictKey) => isMarked(factsOf(key), isConflictKey)), expected);
+  });
+}
+
+const SLOW_HOLDER: StallFacts = {
+  access: "update",
+  heldMs: 1_000,
+  slowMs: 300,
+  isConfirmed: false,
+  isConflictKey: true,
+  hasInvested: false,
+  canRetry: true,
+  remainingMs: 10_000,
+};
+
+for (
+  const [facts, expected] of [
+    [{}, true],
+    [{ heldMs: 0 }, false],
+    [{ isConfirmed: true, remainingMs: 1 }, false],
+    [{ isConfirmed: true, canRetry: false, access: "read" }, true],
+    [{ hasInvested: true }, false],
+    [{ hasInvested: true, remainingMs: 1_000 }, true],
+    [{ canRetry: false }, false],
+    [{ canRetry: false, remainingMs: 1_000 }, true],
+    [{ canRetry: false, remainingMs: 1_000, isConflictKey: false }, false],
+  ] as const satisfies [Partial<StallFacts>, boolean][]
+) {
+  test(`a retry ${expected ? "skips" : "waits for"} a slow holder's key with ${JSON.stringify(facts)}`, () => {
+    assert.equal(skipsStalledKey({ ...SLOW_HOLDER, ...facts }), expected);
   });
 }
