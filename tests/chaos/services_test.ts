@@ -13,6 +13,12 @@ import type { Server } from "../../tools/cluster/server.ts";
 import { withCluster } from "../../tools/cluster/local_cluster.ts";
 import { chaosSpec } from "./spec.ts";
 
+/** A keyspace group in PD's HTTP API. */
+interface KeyspaceGroupJson {
+  readonly "members": readonly unknown[] | null;
+  readonly "split-state"?: unknown;
+}
+
 /** Requests timestamps continuously and checks that they increase. */
 class TsoPoller {
   readonly #pd: Pd;
@@ -93,6 +99,8 @@ test(
           "the service is used",
           () => Promise.resolve(servers.services.find((server) => server.launch.address === address)),
         );
+      const defaultGroup = async (): Promise<KeyspaceGroupJson> =>
+        await pd.http("GET", "/pd/api/v2/tso/keyspace-groups/0") as KeyspaceGroupJson;
 
       await step(
         "steady state",
@@ -105,13 +113,15 @@ test(
       await step("the primary is killed", () => second.stop());
       await second.start();
       await step("a keyspace gets its own group", async () => {
-        await poll("both TSO servers are registered", async () => {
-          const members = await pd.http("GET", "/pd/api/v2/ms/members/tso") as readonly unknown[];
-          return members.length === 2 || undefined;
-        });
+        // PD assigns registered servers to a group once a second, and splits only a group that has two.
+        await poll(
+          "the default group has both TSO servers",
+          async () => (await defaultGroup()).members?.length === 2,
+        );
         await pd.http("POST", "/pd/api/v2/tso/keyspace-groups/0/split", {
           body: { "new-id": 1, "keyspaces": [shop.id] },
         });
+        await poll("the split ends", async () => (await defaultGroup())["split-state"] === undefined);
       });
       await client.transaction((txn) => txn.put("key", "value"));
       await step("a TSO server is killed after the split", async () => {
