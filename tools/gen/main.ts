@@ -44,8 +44,13 @@ const COMPACT = "compact.ts";
 /** Internal to the KV Connect server, and not part of the `./proto` entry point. */
 const KV_CONNECT = "denokv/datapath.proto";
 
-/** Written by hand: not part of the Go module, so extraction neither writes nor removes them. */
-export const HAND_WRITTEN: readonly string[] = ["README.md", "grpc/health/v1/health.proto", KV_CONNECT];
+/** These are not part of the Go module, so extraction neither writes nor removes them. */
+export const HAND_WRITTEN: readonly string[] = [
+  "README.md",
+  "differences.json",
+  "grpc/health/v1/health.proto",
+  KV_CONNECT,
+];
 
 type Files = ReadonlyMap<string, string>;
 
