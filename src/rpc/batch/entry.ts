@@ -3,6 +3,7 @@
 import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { HeapEntry } from "../../async/time/deadline_heap.ts";
+import { afterPendingIo } from "../../async/time/pending_io.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Slot } from "../admission/lane.ts";
@@ -98,7 +99,9 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
   }
 
   onAbort(): void {
-    this.reject(this.#signal?.reason);
+    const reject = (): void => this.reject(this.#signal?.reason);
+    if (this.isSent && this.command.isWrite) afterPendingIo(this.deadline.clock, reject);
+    else reject();
   }
 
   resolve(response: unknown): void {
@@ -116,6 +119,7 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
   }
 
   expire(now: number): void {
+    if (this.isSettled) return;
     const elapsed = `${Math.round(now - this.startedAt)} ms`;
     const reason = this.isSent ? `no response within ${elapsed}` : `it could not be sent within ${elapsed}`;
     this.reject(this.error("timeout", reason, GRPC.DEADLINE_EXCEEDED));

@@ -7,6 +7,7 @@ import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
 import { DeadlineHeap } from "../../async/time/deadline_heap.ts";
 import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
+import { afterPendingIo } from "../../async/time/pending_io.ts";
 import { BatchEntry, type EntryOwner, EntryQueue, type EntryRequest } from "./entry.ts";
 import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlightEntries } from "./stream.ts";
 import { BatchWaitPolicy, type BatchWaitSettings } from "./wait.ts";
@@ -357,8 +358,13 @@ export class BatchStreamPool implements EntryOwner, BatchStreamOwner {
   #expire(now: number): number {
     const expiries = this.#expiries;
     if (expiries.size === 0) { for (const entry of this.#entries()) expiries.add(entry, entry.deadline.at); }
+    const overdue: BatchEntry[] = [];
     for (let entry = expiries.takeExpired(now); entry !== undefined; entry = expiries.takeExpired(now)) {
-      entry.expire(now);
+      if (entry.isSent) overdue.push(entry);
+      else entry.expire(now);
+    }
+    if (overdue.length > 0) {
+      afterPendingIo(this.#target.clock, () => overdue.forEach((entry) => entry.expire(now)));
     }
     if (this.#queue.length > 0) this.#scheduleFlush();
     const next = expiries.earliestAt;

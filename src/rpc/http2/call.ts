@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { microtask } from "../../async/time/clock.ts";
+import { onResponseOverdue } from "../../async/time/pending_io.ts";
 import { captureContext, type ContextRunner, runDetached } from "../../async/context.ts";
 import { Chunks, chunksOf, type EncodedMessage, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
@@ -24,6 +25,7 @@ import type { Http2ClientSession, SessionCall } from "./session.ts";
 
 export interface CallConfig {
   readonly path: string;
+  readonly isUnary: boolean;
   readonly scheme: "http" | "https";
   readonly userAgent: string;
   readonly maxMessageBytes: number;
@@ -81,7 +83,9 @@ export class Http2Call implements WireStream, SubchannelWaiter, SessionCall {
     );
     if (handlers.allocate !== undefined) this.#decoder.allocate = handlers.allocate.bind(handlers);
     let isConstructed = false;
-    const stop = options.deadline.onExpired(`call ${config.path}`, (reason) => {
+    // A stream must not deliver messages after an abort.
+    const isSent = (): boolean => config.isUnary && this.#stream !== undefined;
+    const stop = onResponseOverdue(options.deadline, { action: `call ${config.path}`, isSent }, (reason) => {
       // Report an already expired deadline asynchronously, like every other status.
       if (isConstructed) this.#abandon(reason);
       else microtask(() => this.#abandon(reason));

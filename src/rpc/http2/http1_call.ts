@@ -5,6 +5,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Clock } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
+import { onResponseOverdue } from "../../async/time/pending_io.ts";
 import { joinBytes } from "../../bytes/concat.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
@@ -44,8 +45,13 @@ export async function callHttp(
   const name = `${request.method} ${request.target}`;
   const controller = new AbortController();
   const callDeadline = deadline.withSignal(closing);
-  const stop = callDeadline.onExpired(`call ${name}`, (reason) => controller.abort(reason));
   let endpoint: ResolvedEndpoint | undefined;
+  const isSent = (): boolean => endpoint !== undefined && request.method !== "GET";
+  const stop = onResponseOverdue(
+    callDeadline,
+    { action: `call ${name}`, isSent },
+    (reason) => controller.abort(reason),
+  );
   try {
     controller.signal.throwIfAborted();
     endpoint = await callDeadline.race(prepare(config), `call ${name}`);

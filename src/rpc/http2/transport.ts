@@ -148,7 +148,7 @@ class PooledTransport implements Http2Transport {
   readonly #tls: TlsSource | undefined;
   readonly #limits: SessionLimits;
   readonly #pdLimits: SessionLimits;
-  readonly #callDefaults: Omit<CallConfig, "path">;
+  readonly #callDefaults: Omit<CallConfig, "path" | "isUnary">;
   readonly #gzip: Gzip | undefined;
   readonly #subchannels: Map<string, Subchannel[]> = new Map();
   readonly #sockets = new SocketTracker();
@@ -190,7 +190,7 @@ class PooledTransport implements Http2Transport {
       let headers: Metadata = {};
       let response: Uint8Array | undefined;
       let responseCount = 0;
-      const stream = this.stream(endpoint, path, {
+      const stream = this.#start(endpoint, { path, isUnary: true }, {
         onHeaders(metadata): void {
           headers = metadata;
         },
@@ -211,10 +211,19 @@ class PooledTransport implements Http2Transport {
   }
 
   stream(endpoint: Endpoint, path: string, handlers: StreamHandlers, options: WireOptions): WireStream {
+    return this.#start(endpoint, { path, isUnary: false }, handlers, options);
+  }
+
+  #start(
+    endpoint: Endpoint,
+    { path, isUnary }: Pick<CallConfig, "path" | "isUnary">,
+    handlers: StreamHandlers,
+    options: WireOptions,
+  ): WireStream {
     if (options.metadata !== undefined) assertMetadata(options.metadata);
     const subchannel = this.#getSubchannel(endpoint);
     const gzip = endpoint.kind === "store" ? this.#gzip : undefined;
-    const call = new Http2Call(subchannel, { ...this.#callDefaults, path, gzip }, handlers, options);
+    const call = new Http2Call(subchannel, { ...this.#callDefaults, path, isUnary, gzip }, handlers, options);
     if (this.#closing.aborted) call.reject(CLIENT_CLOSED, undefined);
     else subchannel.submit(call);
     return call;
