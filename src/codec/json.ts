@@ -3,13 +3,7 @@
 import { describeType, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
-import {
-  type CheckedUpgrades,
-  type SchemaCodec,
-  schemaCodec,
-  type SchemaOptions,
-  type Upgrades,
-} from "./schema_codec.ts";
+import { type SchemaCodec, schemaCodec, type SchemaOptions } from "./schema_codec.ts";
 import type { StandardSchema } from "./standard_schema.ts";
 
 /**
@@ -18,12 +12,7 @@ import type { StandardSchema } from "./standard_schema.ts";
  * A write stores the schema's output, or throws a `ValidationError` with its issues. The schema must be
  * synchronous and accept its own output unchanged. Existing JSON is version 1; `upgrades` adds versions.
  */
-export function json<I, O, U extends Upgrades | [] = Upgrades>(
-  schema: StandardSchema<I, O>,
-  options?: SchemaOptions<O> & {
-    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
-  },
-): SchemaCodec<I, O>;
+export function json<I, O>(schema: StandardSchema<I, O>, options?: SchemaOptions<O>): SchemaCodec<I, O>;
 /**
  * Encodes values as UTF-8 JSON.
  *

@@ -25,39 +25,6 @@ export interface SchemaOptions<O> {
   readonly downgrade?: ((value: O) => unknown) | undefined;
 }
 
-/** A list of upgrades. */
-export type Upgrades = readonly ((old: never) => unknown)[];
-
-/**
- * Requires that the last of the upgrades `U` can return the schema's input `I`. An upgrade may describe only
- * the fields that it uses, so absent and wider fields pass.
- */
-export type CheckedUpgrades<U, I> = unknown extends LastResult<U> ? Upgrades
-  : [CanBe<LastResult<U>, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
-  : unknown;
-
-/** A separate type, because `infer` in the condition above would reject a list of a generic type. */
-type LastResult<U> = U extends readonly [...unknown[], (old: never) => infer R] ? R : unknown;
-
-/** False only if no value of `R` is an `I`, judging by the top-level fields. */
-type CanBe<R, I> = [R] extends [I] ? true
-  : [I] extends [R] ? true
-  : R extends PromiseLike<unknown> ? false
-  : R extends object
-    ? I extends object
-      ? false extends { [N in keyof R & keyof I]: Overlaps<R[N], I[N]> }[keyof R & keyof I] ? false : true
-    : false
-  : Overlaps<R, I>;
-
-type Overlaps<A, B> = true extends
-  (A extends unknown
-    ? B extends unknown
-      ? A extends B ? true : B extends A ? true : [A, B] extends [object, object] ? true : false
-    : never
-    : never) ? true
-  : [A] extends [never] ? true
-  : false;
-
 /**
  * A codec that accepts a schema's input `I`, and stores and returns its output `O`.
  *

@@ -3,22 +3,11 @@
 import { readCbor } from "./cbor_read.ts";
 import { writeCbor } from "./cbor_write.ts";
 import type { Codec } from "./codec.ts";
-import {
-  type CheckedUpgrades,
-  type SchemaCodec,
-  schemaCodec,
-  type SchemaOptions,
-  type Upgrades,
-} from "./schema_codec.ts";
+import { type SchemaCodec, schemaCodec, type SchemaOptions } from "./schema_codec.ts";
 import type { StandardSchema } from "./standard_schema.ts";
 
 /** Like `json(schema)`, in the structured format, which preserves types such as `Date` and `bigint`. */
-export function structured<I, O, U extends Upgrades | [] = Upgrades>(
-  schema: StandardSchema<I, O>,
-  options?: SchemaOptions<O> & {
-    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
-  },
-): SchemaCodec<I, O>;
+export function structured<I, O>(schema: StandardSchema<I, O>, options?: SchemaOptions<O>): SchemaCodec<I, O>;
 /**
  * Encodes JSON types plus `undefined`, `bigint`, `NaN`, infinities, -0, `Date`, `Map`, `Set`, `RegExp`,
  * errors, `ArrayBuffer`, typed arrays, sparse arrays, and shared or circular references.

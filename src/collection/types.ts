@@ -173,16 +173,6 @@ export interface ViewsOf<T> {
 
 /** A snapshot or a view of one. */
 export interface ReaderViews extends ViewsOf<ReaderLike> {
-  /** Creates a view. For the two signatures, see {@linkcode TransactionRunner.snapshot}. */
-  sub<R extends Reader = Reader>(
-    prefix: KeyInput,
-    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
-  ): R;
-  /** The least that an implementation must return. */
-  sub<_R extends Reader = Reader>(
-    prefix: KeyInput,
-    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
-  ): ReaderLike<KeyCodec<unknown>, Codec<unknown>>;
   /** Excludes raw views, which have a `checksum` method. */
   readonly checksum?: undefined;
 }
@@ -201,13 +191,8 @@ export interface TransactionRunner {
       readonly mode?: "optimistic" | "pessimistic";
     },
   ): Promise<T>;
-  /**
-   * Takes a snapshot, like `Client.snapshot()`. Callers get a `Reader`. An implementation is checked only
-   * against the second signature, so it may omit `count()`, which the package does not require.
-   */
-  snapshot<R extends Reader = Reader>(options?: CallOptions): Promise<R>;
-  /** The least that an implementation must return. */
-  snapshot<_R extends Reader = Reader>(options?: CallOptions): Promise<ReaderLike>;
+  /** Takes a snapshot, like `Client.snapshot()`. */
+  snapshot(options?: CallOptions): Promise<ReaderLike>;
 }
 
 /** Counters of {@linkcode Collection.reindex}. */

@@ -84,15 +84,8 @@ export type ExpiringViews = Reader & { readonly ts: Timestamp };
 
 /** The client methods that {@linkcode Expiring.get} uses. */
 export interface SnapshotClient {
-  /**
-   * Takes a snapshot, like `Client.snapshot()`. Callers get a `Reader`. An implementation is checked only
-   * against the second signature, so it may omit `count()`, which the package does not require.
-   */
-  snapshot<R extends ExpiringViews = ExpiringViews>(
-    options?: CallOptions & { readonly ts?: "latest" | undefined },
-  ): Promise<R>;
-  /** The least that an implementation must return. */
-  snapshot<_R extends ExpiringViews = ExpiringViews>(
+  /** Takes a snapshot, like `Client.snapshot()`. */
+  snapshot(
     options?: CallOptions & { readonly ts?: "latest" | undefined },
   ): Promise<ReaderLike & { readonly ts: Timestamp }>;
 }

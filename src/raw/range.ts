@@ -49,17 +49,8 @@ export interface RawRangeChecksum {
   readonly totalBytes: bigint;
 }
 
-/**
- * A checksum that a program may also create, with or without `keys` and `bytes`. They are untyped, because
- * only then can they be both omitted and read as numbers.
- * @deprecated Use {@linkcode RawRangeChecksum}.
- */
-export type RawChecksum = Omit<RawRangeChecksum, "keys" | "bytes"> & {
-  // deno-lint-ignore no-explicit-any
-  readonly keys?: any;
-  // deno-lint-ignore no-explicit-any
-  readonly bytes?: any;
-};
+/** @deprecated Use {@linkcode RawRangeChecksum}. */
+export type RawChecksum = RawRangeChecksum;
 
 export async function computeChecksum(
   scope: RawScope,

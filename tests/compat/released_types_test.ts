@@ -6,30 +6,15 @@ import { test } from "node:test";
 import {
   codec,
   connect,
+  type Raw,
   type RawChecksum,
-  type Reader,
   type ReaderLike,
   type Snapshot,
   TikvError,
 } from "../../mod.ts";
 import type { ReaderViews, TransactionRunner } from "../../src/collection/mod.ts";
-import type { NewestClient, SnapshotClient } from "../../src/expiry/mod.ts";
+import type { SnapshotClient } from "../../src/expiry/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-
-test("f15b5da: the readers of NewestClient, ReaderViews and TransactionRunner have count()", async () => {
-  await using cluster = await Playground.start({ mode: "txn" });
-  await using client = await connect(cluster);
-  await client.transaction((txn) => txn.put("a", "1"));
-  const newest: NewestClient = client;
-  const runner: TransactionRunner = client;
-  const count = (views: ReaderViews): Promise<number> =>
-    views.sub("", { key: codec.bytes, value: codec.bytes }).count({});
-  const reader: Reader = await runner.snapshot();
-  assert.deepEqual(
-    [await (await newest.snapshot()).count({}), await count(await client.snapshot()), await reader.count({})],
-    [1, 1, 1],
-  );
-});
 
 test("506cc425: a SnapshotClient, ReaderViews or TransactionRunner may return a ReaderLike, but no less", async () => {
   await using cluster = await Playground.start({ mode: "txn" });
@@ -52,22 +37,34 @@ test("506cc425: a SnapshotClient, ReaderViews or TransactionRunner may return a 
   ]);
 });
 
-test("a program combines checksums with the fields of f15b5da, or reads those of 506cc425", async () => {
+test("506cc425: a RawChecksum has keys and bytes, and is the result of an own checksum()", async () => {
   await using cluster = await Playground.start({ mode: "raw" });
   await using client = await connect(cluster);
   await client.raw.batchPut([{ key: "a", value: "1" }, { key: "b", value: "2" }]);
-  const combine = (a: RawChecksum, b: RawChecksum): RawChecksum => ({
-    checksum: a.checksum ^ b.checksum,
-    totalKeys: a.totalKeys + b.totalKeys,
-    totalBytes: a.totalBytes + b.totalBytes,
+  const sum: RawChecksum = await client.raw.checksum({});
+  const own: Pick<Raw, "checksum"> = { checksum: (): Promise<RawChecksum> => Promise.resolve(sum) };
+  const size: { keys: number; bytes: number } = sum;
+  assert.deepEqual([size.keys, size.bytes, (await own.checksum({})).totalKeys], [2, 4, 2n]);
+});
+
+test("506cc425: the last upgrade may return a value that only the schema converts", () => {
+  // Like Zod's `z.object({ age: z.number().catch(0) })`, whose input type is narrower than what it accepts.
+  const schema: codec.StandardSchema<{ age: number }> = {
+    "~standard": {
+      validate: (input) => ({ value: { age: Number(Object(input).age) } }),
+    },
+  };
+  const json = codec.json(schema, { upgrades: [(old: { years: string }) => ({ age: old.years })] });
+  const structured = codec.structured(schema, {
+    upgrades: [(old: { years: string }) => ({ age: old.years })],
   });
-  const whole: RawChecksum = await client.raw.checksum({});
-  const [keys, bytes]: number[] = [whole.keys, whole.bytes];
   assert.deepEqual(
-    combine(await client.raw.checksum({ end: "b" }), await client.raw.checksum({ start: "b" })),
-    { checksum: whole.checksum, totalKeys: 2n, totalBytes: 4n },
+    [
+      json.decode(codec.json().encode({ years: "7" })),
+      structured.decode(codec.structured().encode({ years: "7" })),
+    ],
+    [{ age: 7 }, { age: 7 }],
   );
-  assert.deepEqual([keys, bytes], [2, 4]);
 });
 
 test("the error of a custom codec is the cause of a DecodeError, whatever its class", async () => {

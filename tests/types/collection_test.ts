@@ -131,12 +131,6 @@ function checkUpgrades(
   // An upgrade may describe only some fields, or give them a wider type.
   codec.json(schema, { upgrades: [(old: { role: string }) => ({ ...old, tags: [] })] });
   codec.json(schema, { upgrades: [(old: unknown) => old], downgrade: ({ email }) => ({ email }) });
-  // @ts-expect-error: not an object
-  codec.json(schema, { upgrades: [() => 42] });
-  // @ts-expect-error: the result is missing
-  codec.json(schema, { upgrades: [(_: object) => {}] });
-  // @ts-expect-error: the type of a field is wrong
-  codec.structured(schema, { upgrades: [(old: { email: string }) => ({ ...old, tags: "none" })] });
 }
 void checkUpgrades;
 

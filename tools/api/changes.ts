@@ -27,22 +27,24 @@ const IMPLEMENTABLE: ReadonlySet<string> = new Set([
   "Clock",
 ]);
 
+export const COMPILER_OPTIONS: ts.CompilerOptions = {
+  target: ts.ScriptTarget.ESNext,
+  module: ts.ModuleKind.NodeNext,
+  moduleResolution: ts.ModuleResolutionKind.NodeNext,
+  lib: ["lib.esnext.d.ts", "lib.dom.d.ts"],
+  types: [],
+  strict: true,
+  allowImportingTsExtensions: true,
+  noEmit: true,
+  skipLibCheck: true,
+};
+
 /** Lists the breaking changes between two report folders, one per line. */
 export function breakingChanges(released: string, current: string, files: readonly string[]): string[] {
   const declared = files.filter((file) => file.endsWith(".d.ts"));
   const program = ts.createProgram(
     declared.flatMap((file) => [join(released, file), join(current, file)]),
-    {
-      target: ts.ScriptTarget.ESNext,
-      module: ts.ModuleKind.NodeNext,
-      moduleResolution: ts.ModuleResolutionKind.NodeNext,
-      lib: ["lib.esnext.d.ts", "lib.dom.d.ts"],
-      types: [],
-      strict: true,
-      allowImportingTsExtensions: true,
-      noEmit: true,
-      skipLibCheck: true,
-    },
+    COMPILER_OPTIONS,
   );
   const comparison = new Comparison(program);
   for (const file of declared) {

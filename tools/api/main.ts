@@ -7,6 +7,7 @@ import { execFileSync } from "node:child_process";
 import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { type Evidence, unacceptedChanges } from "./accepted.ts";
 import { breakingChanges, protoBreakingChanges } from "./changes.ts";
 import { reportOf } from "./declarations.ts";
 import { ROOT } from "../runtimes.ts";
@@ -14,12 +15,14 @@ import { ROOT } from "../runtimes.ts";
 const REPORTS = join(ROOT, "tests/api");
 const CURRENT = join(REPORTS, "current");
 const RELEASED = join(REPORTS, "released");
-/** Reported changes that cannot affect any program, each with its reason. */
+/** Reported changes that are harmless or documented, each with its evidence. */
 const ACCEPTED = join(REPORTS, "accepted.json");
+const UPGRADING = join(ROOT, "docs/production/upgrading.md");
 
 const ADVICE = `Programs written against the last release must still compile and run.
 Restore removed names as thin aliases, and make new arguments and options optional.
-Where no program can have used it, add the line with the reason to tests/api/accepted.json.`;
+Otherwise add the line to tests/api/accepted.json, with a "program" in tests/api/programs/ that shows the
+change to be harmless, or the "upgrading" sentence of docs/production/upgrading.md that describes it.`;
 
 /** Writes the report of the sources below `root` into a folder; returns the names of the files that changed. */
 async function writeReport(
@@ -38,16 +41,19 @@ async function writeReport(
   return await syncFolder(folder, report, options);
 }
 
-/** Returns the breaking changes that are not listed as accepted. */
+/** Returns the breaking changes that are not accepted with evidence. */
 async function problemsOf(released: string, current: string): Promise<string[]> {
-  const accepted: Record<string, string> = JSON.parse(await readFile(ACCEPTED, "utf8"));
+  const accepted: Record<string, Evidence> = JSON.parse(await readFile(ACCEPTED, "utf8"));
   const files = await readdir(released);
   const messages = await Promise.all(
     [released, current].map((folder) => readFile(join(folder, "proto.txt"), "utf8")),
   );
   const [before = "", after = ""] = messages;
-  return [...breakingChanges(released, current, files), ...protoBreakingChanges(before, after)]
-    .filter((problem) => !Object.hasOwn(accepted, problem));
+  const changes = [...breakingChanges(released, current, files), ...protoBreakingChanges(before, after)];
+  return unacceptedChanges(changes, accepted, {
+    reports: REPORTS,
+    upgrading: await readFile(UPGRADING, "utf8"),
+  });
 }
 
 async function main(): Promise<number> {
@@ -75,7 +81,10 @@ async function main(): Promise<number> {
     console.error(`${problems.map((problem) => `- ${problem}`).join("\n")}\n\n${ADVICE}`);
     return 1;
   }
-  if (values.release === true) await cp(CURRENT, RELEASED, { recursive: true });
+  if (values.release === true) {
+    await cp(CURRENT, RELEASED, { recursive: true });
+    await writeFile(ACCEPTED, "{}\n");
+  }
   return 0;
 }
 

@@ -1113,10 +1113,7 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
     options?: CallOptions,
   ): Promise<CoprocessorResponse[]>;
 }
-export type RawChecksum = Omit<RawRangeChecksum, "keys" | "bytes"> & {
-  readonly keys?: any;
-  readonly bytes?: any;
-};
+export type RawChecksum = RawRangeChecksum;
 export type RawRange<K> = ViewRange<K>;
 export interface RawRangeChecksum {
   readonly checksum: bigint;

@@ -13,7 +13,6 @@ import type {
   TikvError,
   TikvErrorOptions,
 } from "./client.d.ts";
-import type { CheckedUpgrades, Upgrades } from "./internal.d.ts";
 export {
   BoundOf,
   BoundsInput,
@@ -81,18 +80,14 @@ export declare const boolean: KeyCodec<boolean>;
 export declare const bytes: PrefixKeyCodec<Uint8Array>;
 export declare const float64: KeyCodec<number>;
 export declare const int64: KeyCodec<bigint>;
-export declare function json<I, O, U extends Upgrades | [] = Upgrades>(
+export declare function json<I, O>(
   schema: StandardSchema<I, O>,
-  options?: SchemaOptions<O> & {
-    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
-  },
+  options?: SchemaOptions<O>,
 ): SchemaCodec<I, O>;
 export declare function json<T>(): Codec<T>;
-export declare function structured<I, O, U extends Upgrades | [] = Upgrades>(
+export declare function structured<I, O>(
   schema: StandardSchema<I, O>,
-  options?: SchemaOptions<O> & {
-    readonly upgrades?: (U | Upgrades) & CheckedUpgrades<U, NoInfer<I>> | undefined;
-  },
+  options?: SchemaOptions<O>,
 ): SchemaCodec<I, O>;
 export declare function structured<T>(): Codec<T>;
 export declare function toKeyRange<C extends KeyCodec<unknown>>(codec: C, input: RangeInputOf<C>): KeyRange;

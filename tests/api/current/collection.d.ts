@@ -121,14 +121,6 @@ export interface MultiEntryIndex<T> {
 export type NoIndexes = Readonly<Record<never, never>>;
 export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
 export interface ReaderViews extends ViewsOf<ReaderLike> {
-  sub<R extends Reader = Reader>(
-    prefix: KeyInput,
-    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
-  ): R;
-  sub<_R extends Reader = Reader>(
-    prefix: KeyInput,
-    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
-  ): ReaderLike<KeyCodec<unknown>, Codec<unknown>>;
   readonly checksum?: undefined;
 }
 export interface ReindexOptions extends CallOptions {
@@ -158,8 +150,7 @@ export interface TransactionRunner {
       readonly mode?: "optimistic" | "pessimistic";
     },
   ): Promise<T>;
-  snapshot<R extends Reader = Reader>(options?: CallOptions): Promise<R>;
-  snapshot<_R extends Reader = Reader>(options?: CallOptions): Promise<ReaderLike>;
+  snapshot(options?: CallOptions): Promise<ReaderLike>;
 }
 export declare class UniqueIndexError extends KeyExistsError {
   readonly index: string;

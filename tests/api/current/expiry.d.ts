@@ -67,12 +67,7 @@ export interface ExpiryOptions {
 }
 export type NewestClient = SnapshotClient;
 export interface SnapshotClient {
-  snapshot<R extends ExpiringViews = ExpiringViews>(
-    options?: CallOptions & {
-      readonly ts?: "latest" | undefined;
-    },
-  ): Promise<R>;
-  snapshot<_R extends ExpiringViews = ExpiringViews>(
+  snapshot(
     options?: CallOptions & {
       readonly ts?: "latest" | undefined;
     },

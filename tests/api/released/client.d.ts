@@ -266,6 +266,16 @@ export type ClientEvent = {
   readonly address: string;
   readonly waiting: number;
 } | {
+  readonly type: "admission";
+  readonly address: string;
+  readonly lane: "reads" | "writes";
+  readonly window: number | undefined;
+  readonly waiting: number;
+  readonly queueMs: number;
+  readonly rejected: number;
+} | {
+  readonly type: "call-rejected";
+} | {
   readonly type: "idle-close";
   readonly stores: number;
   readonly durationMs: number;
@@ -481,6 +491,7 @@ export interface ClientOptions {
   readonly overloadThreshold?: number | undefined;
   readonly compression?: "none" | "gzip" | undefined;
   readonly maxInFlightRequests?: number | undefined;
+  readonly maxPendingCalls?: number | undefined;
   readonly regionConcurrency?: number | undefined;
   readonly maxConcurrentParts?: number | undefined;
   readonly regionCacheBytes?: number | undefined;
@@ -740,6 +751,7 @@ export interface GcProgress {
 export interface GcResult {
   readonly safePoint: Timestamp;
   readonly blocker: string | undefined;
+  readonly isBlockedByClock?: true;
   readonly locks: number;
   readonly regions: number;
 }
@@ -1101,14 +1113,18 @@ export interface Raw<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unk
     options?: CallOptions,
   ): Promise<CoprocessorResponse[]>;
 }
-export interface RawChecksum {
+export type RawChecksum = Omit<RawRangeChecksum, "keys" | "bytes"> & {
+  readonly keys?: any;
+  readonly bytes?: any;
+};
+export type RawRange<K> = ViewRange<K>;
+export interface RawRangeChecksum {
   readonly checksum: bigint;
   readonly keys: number;
   readonly bytes: number;
   readonly totalKeys: bigint;
   readonly totalBytes: bigint;
 }
-export type RawRange<K> = ViewRange<K>;
 export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec<unknown> = ByteValues> {
   get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined>;
   has(key: KeyIn<K>, options?: CallOptions): Promise<boolean>;
@@ -1131,7 +1147,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
     options: BatchScanOptions,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[][]>;
   batchScanKeys(ranges: Iterable<ViewRange<K>>, options: BatchScanOptions): Promise<KeyOut<K>[][]>;
-  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawChecksum>;
+  checksum(range: ViewRange<K>, options?: CallOptions): Promise<RawRangeChecksum>;
   ttl(key: KeyIn<K>, options?: CallOptions): Promise<number | undefined>;
 }
 export declare class ReadDetails {

@@ -31,6 +31,7 @@ import type { TupleItem, TuplePrefix } from "./codec.d.ts";
 
 export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> {
   readonly prefix: Uint8Array;
+  readonly indexPrefix: Uint8Array;
   readonly codecs: {
     readonly key: K;
     readonly value: V;
@@ -74,6 +75,7 @@ export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void>;
 }
 export type Given<I> = DeclaredIndexes<I>;
+export type IndexDefinitions<T> = Readonly<Record<string, ((value: T) => IndexValue) | MultiEntryIndex<T>>>;
 export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleItem[]
   ? ViewRange<PrefixKeyCodec<P, TuplePrefix<P>>>
   : never;
@@ -91,10 +93,14 @@ export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, 
     readonly [N in keyof U]: UniqueIndexReader<K, V, U[N]>;
   };
 export type IndexValue = TupleItem | readonly [TupleItem, ...TupleItem[]] | undefined;
-export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : never;
+export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : F extends {
+  readonly multiEntry: (value: never) => Iterable<infer E> | undefined;
+} ? Exclude<E, undefined>
+: never;
 export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
 export interface MigrateOptions<K = unknown> extends CallOptions {
   readonly within?: KeyInput | undefined;
+  readonly dropIndexes?: readonly string[] | undefined;
   readonly dryRun?: boolean | undefined;
   readonly cursor?: string | undefined;
   readonly onProgress?: ((progress: MigrateProgress<K>) => unknown) | undefined;
@@ -106,15 +112,28 @@ export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
 export interface MigrateResult<K = unknown> extends ReindexProgress {
   readonly rewritten: number;
   readonly failed: number;
+  readonly droppedFields?: readonly string[];
   readonly skipped: readonly SkippedRecord<K>[];
+}
+export interface MultiEntryIndex<T> {
+  readonly multiEntry: (value: T) => readonly IndexValue[] | ReadonlySet<IndexValue> | undefined;
 }
 export type NoIndexes = Readonly<Record<never, never>>;
 export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
 export interface ReaderViews extends ViewsOf<ReaderLike> {
+  sub<R extends Reader = Reader>(
+    prefix: KeyInput,
+    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
+  ): R;
+  sub<_R extends Reader = Reader>(
+    prefix: KeyInput,
+    codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>,
+  ): ReaderLike<KeyCodec<unknown>, Codec<unknown>>;
   readonly checksum?: undefined;
 }
 export interface ReindexOptions extends CallOptions {
   readonly within?: KeyInput | undefined;
+  readonly dropIndexes?: readonly string[] | undefined;
   readonly onProgress?: ((progress: ReindexProgress) => void) | undefined;
 }
 export interface ReindexProgress {
@@ -139,7 +158,8 @@ export interface TransactionRunner {
       readonly mode?: "optimistic" | "pessimistic";
     },
   ): Promise<T>;
-  snapshot(options?: CallOptions): Promise<ReaderLike>;
+  snapshot<R extends Reader = Reader>(options?: CallOptions): Promise<R>;
+  snapshot<_R extends Reader = Reader>(options?: CallOptions): Promise<ReaderLike>;
 }
 export declare class UniqueIndexError extends KeyExistsError {
   readonly index: string;
@@ -161,6 +181,6 @@ export type WithoutIndexes<I, U, T> = [keyof I | keyof U] extends [never] ? T : 
 export declare function defineCollection<
   K extends KeyCodec<unknown>,
   V extends Codec<unknown>,
-  I extends Indexes<ValueOf<V>>,
-  U extends Indexes<ValueOf<V>>,
+  I extends IndexDefinitions<ValueOf<V>>,
+  U extends IndexDefinitions<ValueOf<V>>,
 >(options: CollectionOptions<K, V, I, U>): Collection<K, V, DeclaredIndexes<I>, DeclaredIndexes<U>>;

@@ -67,7 +67,12 @@ export interface ExpiryOptions {
 }
 export type NewestClient = SnapshotClient;
 export interface SnapshotClient {
-  snapshot(
+  snapshot<R extends ExpiringViews = ExpiringViews>(
+    options?: CallOptions & {
+      readonly ts?: "latest" | undefined;
+    },
+  ): Promise<R>;
+  snapshot<_R extends ExpiringViews = ExpiringViews>(
     options?: CallOptions & {
       readonly ts?: "latest" | undefined;
     },

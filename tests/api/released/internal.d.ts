@@ -227,6 +227,10 @@ export type TransactionState =
   | RolledBackState;
 export type BodyOf<C extends CommandName> = Parameters<Descriptors[C]["encode"]>[0];
 export type ResponseOf<C extends CommandName> = ReturnType<Descriptors[C]["decode"]>;
+export type Upgrades = readonly ((old: never) => unknown)[];
+export type CheckedUpgrades<U, I> = unknown extends LastResult<U> ? Upgrades
+  : [CanBe<LastResult<U>, I>] extends [false] ? readonly [...Upgrades, (old: never) => I]
+  : unknown;
 export interface ListenTlsOptions extends Pick<TransportTlsMaterial, "ca" | "cert" | "key"> {
   readonly requireClientCertificate?: boolean | undefined;
 }
@@ -362,6 +366,16 @@ export interface RolledBackState {
   readonly name: "rolled-back";
   readonly cause: unknown;
 }
+export type LastResult<U> = U extends readonly [...unknown[], (old: never) => infer R] ? R : unknown;
+export type CanBe<R, I> = [R] extends [I] ? true
+  : [I] extends [R] ? true
+  : R extends PromiseLike<unknown> ? false
+  : R extends object ? I extends object ? false extends {
+        [N in keyof R & keyof I]: Overlaps<R[N], I[N]>;
+      }[keyof R & keyof I] ? false
+      : true
+    : false
+  : Overlaps<R, I>;
 export interface TransportTlsMaterial {
   readonly ca?: string | Uint8Array | undefined;
   readonly cert?: string | Uint8Array | undefined;
@@ -537,6 +551,14 @@ export interface RawScanBody {
 export interface RawScanResponse<P = DecodedKvPair> extends RegionResponse {
   kvs: P[];
 }
+export type Overlaps<A, B> = true extends
+  (A extends unknown
+    ? B extends unknown
+      ? A extends B ? true : B extends A ? true : [A, B] extends [object, object] ? true : false
+    : never
+    : never) ? true
+  : [A] extends [never] ? true
+  : false;
 export interface ServerStatus {
   readonly code: number;
   readonly message: string;
@@ -561,6 +583,7 @@ export interface CommandTraits<I, O> {
   fieldNeeds?(body: I): Capability | undefined;
   encodeInChunks?(body: I): Chunks | undefined;
   collapseKey?(body: I): string | undefined;
+  hasWaitedForLock?(response: O): boolean;
   entrySizes?(body: I): {
     readonly keyBytes: number;
     readonly valueBytes: number;

@@ -16,6 +16,10 @@ export declare class CallCounts {
   get(method: string, node?: string): number;
   clear(): void;
 }
+export interface Capacity {
+  readonly serviceMs: number | ((request: FaultTarget) => number);
+  readonly concurrency?: number | undefined;
+}
 export interface ClusterLimits {
   readonly maxKeyBytes: number;
   readonly maxEntryBytes: number;
@@ -209,6 +213,8 @@ export declare class Playground implements AsyncDisposable {
   troubleFeeds(faults: FeedFaults): void;
   setSlowScore(id: bigint, score: number): void;
   setBusy(id: bigint, estimatedWaitMs: number): void;
+  setStoreCapacity(id: bigint, capacity: Capacity | undefined): void;
+  setPdCapacity(capacity: Capacity | undefined): void;
   lagStore(id: bigint, ms: number): void;
   setStoreVersion(id: bigint, version: string): void;
   labelStore(id: bigint, labels: Readonly<Record<string, string>>): void;
@@ -259,6 +265,9 @@ export interface PlaygroundOptions {
   readonly network?: MemoryNetwork | undefined;
   readonly ports?: PlaygroundPorts | undefined;
   readonly limits?: Partial<ClusterLimits> | undefined;
+  readonly storeCapacity?: Capacity | undefined;
+  readonly pdCapacity?: Capacity | undefined;
+  readonly tsoStepMs?: number | undefined;
   readonly clusterId?: bigint | undefined;
   readonly crashAction?: CrashAction | undefined;
   readonly onCrash?: ((crash: StoreCrash) => void) | undefined;
@@ -266,6 +275,7 @@ export interface PlaygroundOptions {
   readonly feedIntervalMs?: number | undefined;
   readonly version?: PlaygroundVersion | undefined;
   readonly storeVersion?: string | undefined;
+  readonly pdLagMs?: number | undefined;
 }
 export interface PlaygroundPorts {
   readonly pdPort?: number | undefined;

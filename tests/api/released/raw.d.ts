@@ -22,6 +22,7 @@ export {
   Raw,
   RawChecksum,
   RawRange,
+  RawRangeChecksum,
   RawView,
   ScanOptions,
   ScanPage,
