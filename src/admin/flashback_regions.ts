@@ -12,6 +12,7 @@ import { TikvError } from "../errors.ts";
 import { runByRegion, runSubranges } from "../plan/range_task.ts";
 import { serverError } from "../plan/server_error.ts";
 import type { Region } from "../region/cache/region.ts";
+import { forkFlashbackProbe } from "../region/failure/flashback.ts";
 import { flashbackStartOf, isRegionError } from "../region/failure/region_error.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
@@ -207,9 +208,10 @@ async function getFlashbackStartTs(
 ): Promise<bigint | Stale | undefined> {
   const maxVersion = await oracle.timestamp(operation);
   const body = { maxVersion, startKey: start, endKey: keyAfter(start), limit: 1 };
+  const probe = forkFlashbackProbe(operation);
   try {
     for (;;) {
-      const response = await sender.send(region, sender.request(COMMANDS.KvScanLock, body), operation);
+      const response = await sender.send(region, sender.request(COMMANDS.KvScanLock, body), probe);
       if (response === STALE) return STALE;
       if (response.error === undefined) return undefined;
       // TiKV reports an in-memory lock before it checks the flashback state, so this error is inconclusive.

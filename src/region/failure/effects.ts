@@ -4,6 +4,7 @@ import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { ifRevealed } from "../../bytes/redact.ts";
 import type { Region } from "../cache/region.ts";
+import { onFlashbackInProgress } from "./flashback.ts";
 import type { RegionErrorContext, RegionErrorEffect } from "./region_error.ts";
 import type { Replica, ReplicaSelector } from "../replica/selector.ts";
 import type { SenderOptions } from "../request.ts";
@@ -65,6 +66,8 @@ export async function applyEffect(
       stores.markSlow(store);
       selector.suspect(replica);
       return;
+    case "count-flashback":
+      return onFlashbackInProgress(attempt);
     case "forget-address":
       client.closeAddress((proxy ?? replica).peer.store.address);
       stores.markNeedsCheck(store);

@@ -85,6 +85,8 @@ export type RegionErrorEffect =
    * group.
    */
   | "count-busy"
+  /** Looks for another leader on the second occurrence, and fails the request after a few more. */
+  | "count-flashback"
   /** Closes the connections to the address and reloads the store from PD. */
   | "forget-address"
   /** The replica's safe timestamp is too old for the stale read; a retry on it must use ReadIndex. */
@@ -226,10 +228,12 @@ export const REGION_ERRORS = {
     next: "next-replica",
     kind: "region-unavailable",
   },
+  // client-go fails at once; see `flashback.ts`.
   flashbackInProgress: {
     is: (e) => e.FlashbackInProgress !== undefined,
-    effect: "none",
-    next: "fatal",
+    effect: "count-flashback",
+    backoff: "regionRecoveryInProgress",
+    next: "next-replica",
     kind: "region-unavailable",
   },
   flashbackNotPrepared: {

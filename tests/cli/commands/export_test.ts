@@ -312,7 +312,7 @@ test("a failed import prints the --skip-rows value to resume with", async () => 
   await source.put(rows(20_000));
   const expected = await source.checksum();
   assert.equal((await source.txn("export", file("a.tikv"))).code, 0);
-  // This error fails the import immediately instead of being retried until the timeout.
+  // This error fails the import after a few retries instead of being retried until the timeout.
   const fatalFault = fault.flashbackInProgress();
   const firstRowRule = target.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, fatalFault);
   assert.match((await target.txn("import", file("a.tikv"))).err, /resume with --replace/);

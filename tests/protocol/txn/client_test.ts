@@ -235,7 +235,6 @@ for (const [name, error] of Object.entries(RETRYABLE_ERRORS)) {
 
 const NON_RETRYABLE_ERRORS: Readonly<Record<string, RegionErrorInit>> = {
   "raft entry too large": { raftEntryTooLarge: { regionId: 1n, entrySize: 99n } },
-  "flashback in progress": { FlashbackInProgress: { regionId: 1n, flashbackStartTs: 5n } },
 };
 
 for (const [name, error] of Object.entries(NON_RETRYABLE_ERRORS)) {

@@ -113,9 +113,9 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   },
   flashbackInProgress: {
     script: [regionError({ FlashbackInProgress: { regionId: 1n } })],
-    result: "region-unavailable",
-    storeIds: [1n],
-    retries: [],
+    result: "ok",
+    storeIds: [1n, 1n],
+    retries: ["regionRecoveryInProgress"],
   },
   flashbackNotPrepared: {
     script: [regionError({ FlashbackNotPrepared: { regionId: 1n } })],
