@@ -192,6 +192,7 @@ export class StoreChannel implements StreamPoolOwner {
       address: this.address,
       command,
       plain,
+      deadline: entry.deadline,
       trace,
       startedAt,
       sentAt,
@@ -336,6 +337,7 @@ export class StoreChannel implements StreamPoolOwner {
           ...pendingRequest,
           address: this.address,
           plain: request.plain,
+          deadline: request.deadline,
           sentAt: startedAt,
           sentBytes: context.length + body.length,
           responseBytes: received.bytes,
@@ -417,6 +419,7 @@ interface FinishedAttempt {
   readonly command: Descriptor<unknown, unknown>;
   readonly address: string;
   readonly plain: unknown;
+  readonly deadline: Deadline;
   readonly trace: RequestTrace | undefined;
   readonly startedAt: number;
   /** Absent if it was never sent. */
@@ -470,7 +473,7 @@ function createRpcEvent(
     peer: "store",
     durationMs: now - startedAt,
     isError,
-    error: isError ? kindOf(outcome) : undefined,
+    error: isError ? errorKindOf(attempt) : undefined,
     operation,
     storeId,
     regionId,
@@ -488,6 +491,13 @@ function createRpcEvent(
     ...(attempt.plain === undefined ? undefined : command.quirks.entrySizes?.(attempt.plain)),
     ...(readKeys === undefined ? undefined : { readKeys, ...readCostOf(outcome as MeasuredResponse) }),
   };
+}
+
+/** An abort reason can be any error, such as the `misuse` of an ended transaction, and does not describe the RPC. */
+function errorKindOf({ outcome, deadline }: FinishedAttempt): RpcEvent["error"] {
+  const isAbort = deadline.isAbortReason(outcome) ||
+    (outcome instanceof Error && deadline.isAbortReason(outcome.cause));
+  return isAbort ? "other" : kindOf(outcome);
 }
 
 const EMPTY_TRACE: RequestTrace = {};
