@@ -2,6 +2,7 @@
 // PD and stores as processes on loopback, with all their state in one folder. Works in every runtime.
 
 import {
+  copyFileSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -11,8 +12,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import { connect } from "node:net";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { Pd } from "../../src/pd/mod.ts";
+import { CACHE_DIR } from "../runtimes.ts";
 import type { Binaries } from "./binaries.ts";
 import { type ClusterSpec, pdConfig, replicasOf, tikvConfig } from "./config.ts";
 import { poll } from "./poll.ts";
@@ -58,6 +60,7 @@ export class LocalCluster {
       }
       return cluster;
     } catch (error) {
+      cluster.keepLogs();
       await cluster.destroy();
       throw error;
     }
@@ -134,6 +137,21 @@ export class LocalCluster {
       ...this.stores.map((store) => store.panic() ?? store.exit()),
       ...[...this.members, ...this.services].map((server) => server.exit()),
     ].filter((crash) => crash !== undefined);
+  }
+
+  /** Copies the servers' logs and output to `.cache/reports/servers/`, and prints where they are. */
+  keepLogs(): void {
+    const target = join(CACHE_DIR, "reports", "servers", basename(this.folder));
+    try {
+      mkdirSync(target, { recursive: true });
+      for (const name of readdirSync(this.folder).filter((name) => /\.(?:log|out)$/.test(name))) {
+        copyFileSync(join(this.folder, name), join(target, name));
+      }
+      console.error(`The server logs are in ${target}`);
+    } catch (error) {
+      // The servers must still be stopped, and the original failure reported.
+      console.error(`Cannot keep the server logs: ${error}`);
+    }
   }
 
   /** Kills all servers, waits until they have exited, and deletes their data. */
@@ -250,7 +268,10 @@ function isListening(address: string): Promise<boolean> {
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 const folders = new Set<string>();
 
-/** Starts a cluster in a temporary folder, and destroys it when the callback ends or on a signal. */
+/**
+ * Starts a cluster in a temporary folder, and destroys it when the callback ends or on a signal. If the callback
+ * throws, the server logs are kept.
+ */
 export async function withCluster<T>(
   spec: ClusterSpec,
   use: (cluster: LocalCluster) => Promise<T>,
@@ -262,6 +283,9 @@ export async function withCluster<T>(
   try {
     cluster = await LocalCluster.start(folder, spec);
     return await use(cluster);
+  } catch (error) {
+    cluster?.keepLogs();
+    throw error;
   } finally {
     await cluster?.destroy();
     folders.delete(folder);
