@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads typed values, key ranges and `connect()` options from a parsed command line.
 
-import { readFile, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import process from "node:process";
 import type { ApiVersion, ConnectOptions, RangeInput } from "../../mod.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
@@ -15,6 +15,7 @@ import {
 import type { OptionName } from "../commands.ts";
 import { formatBytes, parseBytes, type TextEncoding } from "../formats/encoding.ts";
 import { createConnectionLog, createWarningLog } from "../terminal/log.ts";
+import { readText } from "../transfer/files.ts";
 import { UsageError } from "./arguments.ts";
 
 export interface CommandLine {
@@ -209,7 +210,7 @@ async function readFiles(paths: TlsPaths): Promise<Partial<Record<keyof TlsPaths
 
 /** Reads the file given by an option, or throws a {@linkcode UsageError}. */
 export function readOptionFile(name: OptionName, path: string): Promise<string> {
-  return readFile(path, "utf8").catch((cause: Error) => {
+  return readText(path).catch((cause: Error) => {
     throw new UsageError(`--${name}: cannot read "${path}": ${cause.message}`);
   });
 }

@@ -2,10 +2,10 @@
 // The manifest in every format version. It is specified in docs/production/backup-format.md.
 
 import { createHash } from "node:crypto";
-import { readFile, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { parseHex } from "../../src/bytes/hex.ts";
-import { replaceFile } from "../transfer/files.ts";
+import { readText, replaceFile } from "../transfer/files.ts";
 import { type Backup, filesOf, type Gap, type Manifest, tailOf } from "./manifest.ts";
 import { isTail, MANIFEST_FILE, parseFileName, tailIdOf, tailName } from "./names.ts";
 import { FORMAT_VERSION, parseStoredJson, toStoredJson, unsupportedVersionError } from "./payloads.ts";
@@ -22,11 +22,9 @@ export interface StoredManifest extends Manifest {
 
 /** Throws a {@linkcode BackupFileError} if the manifest is missing or corrupt. */
 export async function readManifestFile(path: string): Promise<StoredManifest> {
-  const bytes = await readFile(path).catch((cause) => Promise.reject(BackupFileError.of(path, cause)));
-  // Windows tools save UTF-16 with a byte order mark. The decoder strips the mark.
-  const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
+  const content = await readText(path).catch((cause) => Promise.reject(BackupFileError.of(path, cause)));
   try {
-    const { sha256, ...stored } = JSON.parse(new TextDecoder(encoding).decode(bytes));
+    const { sha256, ...stored } = JSON.parse(content);
     const text = JSON.stringify(stored);
     if (sha256 !== digestOf(text)) {
       throw new TypeError("SHA-256 mismatch");

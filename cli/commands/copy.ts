@@ -354,19 +354,26 @@ async function readCopyState(path: string, what: string): Promise<CopyState | un
   } catch {
     throw new InputError(`"${path}" is not a state file of tikv copy`);
   }
-  const { ts, next, cursor, doneTs } = fields;
+  const { ts } = fields;
   if (typeof fields.what !== "string" || typeof ts !== "string" || !/^\d+$/.test(ts)) {
     throw new InputError(`"${path}" is not a state file of tikv copy`);
   }
   if (fields.what !== what) {
     throw new InputError(`"${path}" belongs to a copy of ${fields.what}, not of ${what}`);
   }
+  // An absent field means that a phase is over or has not begun, so a damaged one must not count as absent.
+  const optional = (name: keyof CopyState, pattern: RegExp): string | undefined => {
+    const value = fields[name] ?? undefined;
+    if (value === undefined || (typeof value === "string" && pattern.test(value))) return value;
+    throw new InputError(`"${path}" is damaged: "${name}" is ${JSON.stringify(value)}`);
+  };
+  const [next, doneTs] = [optional("next", /^(?:[\da-f]{2})*$/i), optional("doneTs", /^\d+$/)];
   return {
     what,
     ts: BigInt(ts) as Timestamp,
-    next: typeof next === "string" ? parseHex(next) : undefined,
-    cursor: typeof cursor === "string" ? cursor : undefined,
-    doneTs: typeof doneTs === "string" && /^\d+$/.test(doneTs) ? BigInt(doneTs) as Timestamp : undefined,
+    next: next === undefined ? undefined : parseHex(next),
+    cursor: optional("cursor", /./),
+    doneTs: doneTs === undefined ? undefined : BigInt(doneTs) as Timestamp,
   };
 }
 

@@ -13,6 +13,7 @@ import { formatBytes } from "../formats/encoding.ts";
 import { getExportPath, readExportEntries } from "../formats/export_format.ts";
 import {
   addToChecksum,
+  describeShortfall,
   type ExportManifest,
   manifestPathOf,
   readExportManifest,
@@ -43,13 +44,8 @@ export async function importCommand(args: CommandLine): Promise<ClientCommand> {
           : ""),
     );
   }
-  if (manifest.resumeKey !== undefined) {
-    return reject("the export is incomplete: finish it with tikv txn export --resume");
-  }
-  if (source.sizeBytes !== manifest.fileBytes) {
-    const size = source.sizeBytes === undefined ? "an unknown size" : plural(source.sizeBytes, "byte");
-    return reject(`it has ${size}, expected ${manifest.fileBytes}: the file is truncated or modified`);
-  }
+  const shortfall = describeShortfall(manifest, source);
+  if (shortfall !== undefined) return reject(shortfall);
   const file: ImportFile = { args, path, source: withSha256Check(source, manifest), manifest };
   let range: RangeInput | undefined;
   try {

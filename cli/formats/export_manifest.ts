@@ -9,8 +9,9 @@ import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { formatTime } from "../args/duration.ts";
 import { type CommandLine, keyspaceOf, loadConnectOptions } from "../args/options.ts";
 import { readIfExists, replaceFile } from "../transfer/files.ts";
+import { plural } from "../terminal/output.ts";
 import type { ExportFormat } from "./export_format.ts";
-import { InputError } from "./input.ts";
+import { InputError, type InputSource } from "./input.ts";
 
 export interface ClusterScope {
   readonly clusterId: bigint;
@@ -122,6 +123,16 @@ function parseManifest(fields: Partial<Record<string, unknown>>): ExportManifest
     barrier: text("holder"),
     resumeKey: fields["isWhole"] === true ? undefined : parseHex(text("nextHex")),
   };
+}
+
+/** Says why a file is not the whole export, judging by its manifest and its size; undefined if it can be. */
+export function describeShortfall(manifest: ExportManifest, { sizeBytes }: InputSource): string | undefined {
+  if (manifest.resumeKey !== undefined) {
+    return "the export is incomplete: finish it with tikv txn export --resume";
+  }
+  if (sizeBytes === manifest.fileBytes) return undefined;
+  const size = sizeBytes === undefined ? "an unknown size" : plural(sizeBytes, "byte");
+  return `it has ${size}, expected ${manifest.fileBytes}: the file is truncated or modified`;
 }
 
 /** Adds entries to a range checksum as TiKV computes it: an XOR of CRC-64s, independent of order. */

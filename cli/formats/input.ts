@@ -110,11 +110,29 @@ async function* prependChunk(
 }
 
 async function* gunzipChunks(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
-  const compressed = Readable.from(input);
+  /** The offset after the last byte that is not zero. */
+  let dataEnd = 0;
+  async function* measure(): AsyncGenerator<Uint8Array, void, undefined> {
+    let offset = 0;
+    for await (const chunk of input) {
+      const last = chunk.findLastIndex((byte) => byte !== 0);
+      if (last >= 0) dataEnd = offset + last + 1;
+      offset += chunk.length;
+      yield chunk;
+    }
+  }
+  const compressed = Readable.from(measure());
   const gunzip = createGunzip({ chunkSize: CHUNK_BYTES });
   compressed.on("error", (error) => gunzip.destroy(error));
   try {
     for await (const chunk of compressed.pipe(gunzip)) yield chunk;
+    // zlib takes a zero byte after a member for padding, and ignores all that follows.
+    compressed.unpipe(gunzip);
+    gunzip.destroy();
+    for await (const _ of compressed) if (dataEnd > gunzip.bytesWritten) break;
+    if (dataEnd > gunzip.bytesWritten) {
+      throw new InputError("more data follows the end of its gzip data: it is damaged, or two files in one");
+    }
   } catch (cause) {
     if (cause instanceof InputError) throw cause;
     throw new InputError(`its gzip data is corrupt or truncated: ${(cause as Error).message}`, undefined);
@@ -146,7 +164,8 @@ async function* decodeChunks(
     const bytes = undecodedBytes.subarray(0, completeLength);
     let text: string;
     try {
-      text = decoder.decode(bytes);
+      // ISO-2022-JP has state. Some releases of Node also decode windows-1252 as Latin-1 unless they stream.
+      text = decoder.decode(bytes, { stream: isLegacy }) + (isDone ? decoder.decode() : "");
     } catch {
       const validLength = validPrefixLength(bytes, encoding);
       yield createDecoder(encoding).decode(bytes.subarray(0, validLength));
@@ -334,4 +353,5 @@ const BINARY_FORMATS: readonly { readonly signature: readonly number[]; readonly
   },
   { signature: [0x50, 0x41, 0x52, 0x31, 0x15], description: "a Parquet file: write it as JSON lines or CSV" },
   { signature: [0xff, 0xfe, 0, 0], description: "UTF-32: save it as UTF-8" },
+  { signature: [0, 0, 0xfe, 0xff], description: "UTF-32: save it as UTF-8" },
 ];

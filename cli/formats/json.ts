@@ -82,6 +82,15 @@ export function sourceOfMember({ source }: JsonObject, memberName: string): stri
   return token;
 }
 
+/** Whether several top-level members have this name. */
+export function hasRepeatedMember({ source }: JsonObject, memberName: string): boolean {
+  let count = 0;
+  findJsonError(source, (name) => {
+    if (JSON.parse(name) === memberName) count++;
+  });
+  return count > 1;
+}
+
 /** Returns the value of a top-level member if it is an object. */
 export function objectOfMember(parent: JsonObject, name: string): JsonObject | undefined {
   const value = Object.hasOwn(parent.members, name) ? parent.members[name] : undefined;

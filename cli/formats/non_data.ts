@@ -7,13 +7,11 @@ import { quoteForMessage } from "./encoding.ts";
 import { InputError, type TextPosition } from "./input.ts";
 import type { TableLayout } from "./table_layout.ts";
 
-/** A line that was skipped, or kept although it may not be data. */
+/** A line that was skipped, or kept although it may not be data or may be misread. */
 export interface LineDiagnostic {
   readonly line: number;
   readonly isSkipped: boolean;
-  /** A description such as `a repeated header`. */
-  readonly label: string;
-  readonly text: string;
+  readonly message: string;
 }
 
 /** Classifies the rows below a header, in file order. */
@@ -54,14 +52,14 @@ export class NonDataFilter {
     const skipReason = normalizedCells && this.#skipReason(normalizedCells, cells, position);
     if (skipReason !== undefined || followsBlankLine) this.end();
     this.#pendingDiagnostic = undefined;
-    const diagnostic = (label: string): LineDiagnostic => (
-      {
-        line: position.line,
-        isSkipped: skipReason !== undefined,
-        label,
-        text: cells.join(this.#layout.separator),
-      }
-    );
+    const diagnostic = (label: string): LineDiagnostic => {
+      const { line } = position;
+      const text = quoteForMessage(cells.join(this.#layout.separator));
+      const message = skipReason === undefined
+        ? `line ${line} is treated as data, but ${text} looks like ${label}`
+        : `line ${line} is skipped: ${text} is ${label}; --all-rows stores it`;
+      return { line, isSkipped: skipReason !== undefined, message };
+    };
     if (skipReason !== undefined) {
       this.#onDiagnostic(diagnostic(skipReason));
       return false;
@@ -194,14 +192,8 @@ export class LineDiagnostics {
 
   /** Prints the notes to standard error. */
   report(): void {
-    for (const { line, isSkipped, label, text } of this.#diagnostics) {
-      console.error(
-        isSkipped
-          ? `(line ${line} is skipped: ${quoteForMessage(text)} is ${label}; --all-rows stores it)`
-          : `tikv: warning: line ${line} is treated as data, but ${
-            quoteForMessage(text)
-          } looks like ${label}`,
-      );
+    for (const { isSkipped, message } of this.#diagnostics) {
+      console.error(isSkipped ? `(${message})` : `tikv: warning: ${message}`);
     }
     if (this.#skippedCount > MAX_DIAGNOSTICS) {
       console.error(`(${this.#skippedCount} lines are skipped in total)`);

@@ -2,17 +2,19 @@
 // Reads the rows of a JSON Lines, JSON array or CSV file.
 
 import { createCsvParser } from "./csv.ts";
+import { DamageDetector } from "./damaged_rows.ts";
 import { ENCODINGS, type NamedEncoding, quoteForMessage } from "./encoding.ts";
 import { type DecodeOptions, decodeText, InputError, type InputSource, type TextPosition } from "./input.ts";
 import {
   createJsonParser,
   describeTokenAt,
+  hasRepeatedMember,
   type JsonObject,
   objectOfMember,
   sourceOfMember,
 } from "./json.ts";
 import { type LineDiagnostic, NonDataFilter } from "./non_data.ts";
-import { locateAtEnd, parseRecords, positionIn } from "./records.ts";
+import { locateAtEnd, type LocatedRecord, parseRecords, positionIn } from "./records.ts";
 import { detectLayout, findColumnIndex, type TableHints, type TableLayout } from "./table_layout.ts";
 import { plural } from "../terminal/output.ts";
 
@@ -65,13 +67,18 @@ export async function* readRows(
       const table = new TableColumns(layout);
       const text = prependText(sample.slice(layout.dataOffset), chunks);
       const filter = hints.onDiagnostic && new NonDataFilter(layout, hints.onDiagnostic);
+      const damageDetector = hints.onDiagnostic && new DamageDetector(layout);
+      const isData = ({ position, record }: LocatedRecord<readonly string[]>): boolean => {
+        // Spreadsheets export cleared rows as lines with only separators.
+        if (hints.keepsEmptyRows !== true && record.every((cell) => cell === "")) return false;
+        if (filter?.accept(position, record) === false) return false;
+        const message = damageDetector?.inspect(position.line, record);
+        if (message !== undefined) hints.onDiagnostic?.({ line: position.line, isSkipped: false, message });
+        return true;
+      };
       const parser = createCsvParser({ ...layout, skipsBom: filter !== undefined });
       for await (const records of parseRecords(text, parser, positionIn(sample, layout.dataOffset))) {
-        // Spreadsheets export cleared rows as lines with only separators.
-        yield records.filter(({ position, record }) =>
-          (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
-          (filter?.accept(position, record) ?? true)
-        )
+        yield records.filter(isData)
           .map(({ position, record }) => new TableRow(position, table.fitToHeader(position, record), table));
       }
       filter?.end();
@@ -137,7 +144,8 @@ class ObjectRow implements FileRow {
   }
 
   text(column: string, role: "key" | "value"): string {
-    const { object, name } = resolvePath(this.#object, column);
+    const { object, name } = this.#resolvePath(this.#object, column);
+    this.#assertUnique(object, name);
     const value = Object.hasOwn(object.members, name) ? object.members[name] : undefined;
     if (typeof value === "string") return value;
     // Accept an integer as a key. Reject other numbers, which have several representations, and numeric
@@ -158,6 +166,7 @@ class ObjectRow implements FileRow {
       ? members["valueEncoding"]
       : undefined;
     if (declaredEncoding === undefined) return undefined;
+    this.#assertUnique(this.#object, `${column}Encoding`);
     const match = ENCODINGS.find((encoding) => encoding === declaredEncoding);
     if (match !== undefined) return match;
     const actual = sourceOfMember(this.#object, `${column}Encoding`).slice(0, 40);
@@ -170,6 +179,7 @@ class ObjectRow implements FileRow {
   expiresAtMs(): number | undefined {
     const time = this.#object.members["ttlExpiresAt"];
     if (time === undefined) return undefined;
+    this.#assertUnique(this.#object, "ttlExpiresAt");
     const ms = typeof time === "string" && /^[+\d-]+T[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.test(time)
       ? Date.parse(time)
       : NaN;
@@ -190,6 +200,24 @@ class ObjectRow implements FileRow {
     return this.#object.source;
   }
 
+  /** Follows a path such as `_id.$oid` as far as it has objects. A member with the whole name takes precedence. */
+  #resolvePath(object: JsonObject, path: string): { readonly object: JsonObject; readonly name: string } {
+    const dot = Object.hasOwn(object.members, path) ? -1 : path.indexOf(".");
+    const nested = dot < 0 ? undefined : objectOfMember(object, path.slice(0, dot));
+    if (nested === undefined) return { object, name: path };
+    this.#assertUnique(object, path.slice(0, dot));
+    return this.#resolvePath(nested, path.slice(dot + 1));
+  }
+
+  /** `JSON.parse()` silently keeps the last of several members with one name. */
+  #assertUnique(object: JsonObject, name: string): void {
+    // Parsing the row again is slow, and needless if the name occurs once in all of it.
+    const [{ source }, quoted] = [this.#object, `"${name}"`];
+    const offset = source.indexOf(quoted);
+    if ((offset >= 0 && !source.includes(quoted, offset + 1)) || !hasRepeatedMember(object, name)) return;
+    throw new InputError(`two members are called ${quoteForMessage(name)}, expected one`, this.position);
+  }
+
   #missingColumnMessage(column: string, parent: JsonObject): string {
     const names = Object.keys(parent.members);
     const actual = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoteForMessage).join(", ");
@@ -198,16 +226,6 @@ class ObjectRow implements FileRow {
       parent === this.#object ? "it" : "its parent"
     } has ${actual}`;
   }
-}
-
-/** Follows a path such as `_id.$oid` as far as it has objects. A member with the whole name takes precedence. */
-function resolvePath(
-  object: JsonObject,
-  path: string,
-): { readonly object: JsonObject; readonly name: string } {
-  const dot = Object.hasOwn(object.members, path) ? -1 : path.indexOf(".");
-  const nested = dot < 0 ? undefined : objectOfMember(object, path.slice(0, dot));
-  return nested === undefined ? { object, name: path } : resolvePath(nested, path.slice(dot + 1));
 }
 
 /** Suggests a path into an object that was selected as the key. */
@@ -272,7 +290,9 @@ class TableColumns {
     let index = this.#indexes.get(column);
     if (index === undefined) {
       index = findColumnIndex(this.#names, column) ?? -1;
-      if (this.#names.indexOf(this.#names[index] ?? "", index + 1) >= 0) {
+      const laterNames = this.#names.slice(index + 1);
+      const isExact = this.#names[index] === column;
+      if (isExact ? laterNames.includes(column) : findColumnIndex(laterNames, column) !== undefined) {
         throw new InputError(`two columns are called "${column}", expected one`);
       }
       this.#indexes.set(column, index);

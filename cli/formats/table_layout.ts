@@ -27,6 +27,8 @@ export interface TableLayout extends CsvDialect {
   readonly hasPaddedHeader?: boolean | undefined;
   /** A later line could also be the header, but is more likely data. */
   readonly isHeaderUncertain?: boolean | undefined;
+  /** Without a header: another separator that every sampled row contains. */
+  readonly otherSeparator?: string | undefined;
   /** The offset of the first data row. */
   readonly dataOffset: number;
 }
@@ -229,7 +231,7 @@ function parseRowLeniently(
 function detectHeaderlessLayout(
   candidates: readonly DialectCandidate[],
   { columns }: TableHints,
-): CsvDialect & Pick<TableLayout, "names"> {
+): CsvDialect & Pick<TableLayout, "names" | "otherSeparator"> {
   const widths = ({ rows }: DialectCandidate): number[] =>
     rows.filter(({ parseError }) => parseError === undefined).map(({ cells }) => cells.length);
   const splittingCandidates = candidates.filter((item) => widths(item).some((width) => width > 1));
@@ -252,7 +254,11 @@ function detectHeaderlessLayout(
       position,
     );
   }
-  return { ...best.dialect, names: Array.from({ length: count }, (_, pos) => String(pos + 1)) };
+  const other = splittingCandidates.find((item) =>
+    item !== best && item.rows.every(({ cells, parseError }) => parseError === undefined && cells.length > 1)
+  );
+  const names = Array.from({ length: count }, (_, pos) => String(pos + 1));
+  return { ...best.dialect, names, otherSeparator: other?.dialect.separator };
 }
 
 function widestCandidate(candidates: readonly DialectCandidate[]): DialectCandidate {

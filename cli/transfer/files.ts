@@ -20,9 +20,17 @@ export function spillDirectory(): string | undefined {
   }
 }
 
-/** Returns undefined if the file does not exist. */
+/** Reads a small text file, which Windows tools may have saved with a byte order mark or as UTF-16. */
+export async function readText(path: string): Promise<string> {
+  const bytes = await readFile(path);
+  const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
+  // The decoder strips the mark.
+  return new TextDecoder(encoding).decode(bytes);
+}
+
+/** Like {@linkcode readText}; undefined if the file does not exist. */
 export function readIfExists(path: string): Promise<string | undefined> {
-  return readFile(path, "utf8").catch((cause) => cause.code === "ENOENT" ? undefined : Promise.reject(cause));
+  return readText(path).catch((cause) => cause.code === "ENOENT" ? undefined : Promise.reject(cause));
 }
 
 /** Writes all bytes at a file offset, continuing after short writes. */

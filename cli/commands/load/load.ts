@@ -11,7 +11,7 @@ import { checkDataMode, writeAccessOf } from "../../client/data_mode.ts";
 import { createDataStore, type DataStore, type StoredEntry, supportsTtl } from "../../client/data_store.ts";
 import { loadSizeLimits, type SizeLimits } from "../../client/limits.ts";
 import { ENCODINGS, quoteForMessage } from "../../formats/encoding.ts";
-import { readExportManifest } from "../../formats/export_manifest.ts";
+import { describeShortfall, type ExportManifest, readExportManifest } from "../../formats/export_manifest.ts";
 import { InputError, type InputSource, openSource, type TextPosition } from "../../formats/input.ts";
 import { LineDiagnostics } from "../../formats/non_data.ts";
 import { type FileFormat, type FileHints, type FileRow, readRows } from "../../formats/rows.ts";
@@ -40,6 +40,11 @@ export async function load(
   if (!isDryRun) getPdAddresses(args);
   const limits = await loadSizeLimits(args);
   const source = await openSource(args.operands[0] ?? "");
+  const manifest = await findExportManifest(args);
+  const shortfall = manifest && manifest.format !== "binary"
+    ? describeShortfall(manifest, source)
+    : undefined;
+  if (shortfall !== undefined) console.error(`tikv: warning: ${source.name} may lack entries: ${shortfall}`);
   const loadRun = new LoadRun(args, {
     source,
     limits,
@@ -121,6 +126,7 @@ class LoadRun {
     const onLayout = (layout: TableLayout): void => {
       isTable = true;
       reportHeader(layout);
+      if (this.#hints.separator === undefined) warnOfGuessedSeparator(layout, source);
     };
     const shouldStop = (): boolean =>
       stream !== undefined &&
@@ -280,6 +286,22 @@ function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): vo
   console.error(`(using line ${headerLine} as the header: ${quoteForMessage(names.join(", "))})`);
 }
 
+/** Without a header, no column names confirm the separator. */
+function warnOfGuessedSeparator(layout: TableLayout, { extension }: InputSource): void {
+  const { headerLine, names, separator, otherSeparator } = layout;
+  if (headerLine !== undefined || names.length === 1) return;
+  const isMisnamed = extension === "tsv" && separator !== "\t";
+  if (otherSeparator === undefined && !isMisnamed) return;
+  const doubt = isMisnamed
+    ? "the file is named .tsv"
+    : `every row also contains ${JSON.stringify(otherSeparator)}`;
+  console.error(
+    `tikv: warning: the rows are split at ${
+      JSON.stringify(separator)
+    }, but ${doubt}; choose with --separator`,
+  );
+}
+
 /** Batch limits, small enough for one transaction. */
 const CHUNK_ROWS = 1_024;
 const CHUNK_BYTES = 1 << 20;
@@ -375,15 +397,24 @@ export async function parseRowMapping(args: CommandLine, maxEntryBytes: number):
 }
 
 /** Returns "export" if the file has an export manifest. */
-async function detectOrigin({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
-  const manifest = await readExportManifest(path).catch((error) => {
-    // FILE.info may belong to another program.
-    if (!(error instanceof InputError)) throw error;
-  });
+async function detectOrigin(args: CommandLine): Promise<"export" | undefined> {
+  const manifest = await findExportManifest(args);
   if (manifest?.format === "binary") {
-    throw new InputError(`"${path}" is a binary export: restore it with tikv txn import`);
+    throw new InputError(`"${args.operands[0]}" is a binary export: restore it with tikv txn import`);
   }
   return manifest === undefined ? undefined : "export";
+}
+
+async function findExportManifest(
+  { operands: [path = ""] }: CommandLine,
+): Promise<ExportManifest | undefined> {
+  try {
+    return await readExportManifest(path);
+  } catch (error) {
+    // FILE.info may belong to another program, or be unreadable.
+    if (error instanceof InputError || (error instanceof Error && "code" in error)) return undefined;
+    throw error;
+  }
 }
 
 function parseFileHints(args: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
