@@ -14,11 +14,11 @@ import {
   briefTable,
   type Figure,
   FIGURES,
-  GOALS,
   labelOf,
   MIXES,
+  PUBLISHED,
   RAW_OPERATIONS,
-  summaryTable,
+  summaryTables,
   table,
   TXN_OPERATIONS,
   type Workload,
@@ -29,7 +29,7 @@ const USAGE = `Usage: deno task bench [options]
 
 What is measured (default: raw calls next to client-go):
   --quick              only "get" at 256 callers
-  --goals              the workloads that have a goal; --operations and --callers select some
+  --published          the stub workloads of bench/README.md; --operations and --callers select some
   --full               every operation at every number of callers
   --txn                snapshots and transactions
   --mixes              the mixes of YCSB, A to F
@@ -55,14 +55,14 @@ What is measured (default: raw calls next to client-go):
   --playground         measures against the playground instead of the stub
   --pd HOST:PORT       measures against a running cluster
   --brief LIST         a small table for each of these figures: ${Object.keys(FIGURES).join(", ")}
-  --summary            one row per workload: CPU, p99 latency and memory of all clients
+  --summary            the tables of bench/README.md: CPU, then p99 latency and memory
   --json               prints every round as a line`;
 
 const { values: options } = parseArgs({
   args: Deno.args,
   options: {
     quick: { type: "boolean", default: false },
-    goals: { type: "boolean", default: false },
+    published: { type: "boolean", default: false },
     "delay-ms": { type: "string", default: "0" },
     peer: { type: "string", multiple: true, default: [] },
     brief: { type: "string" },
@@ -110,8 +110,8 @@ const ALL_CALLERS = [1, 16, 256, 2048] as const;
 function workloads(): Workload[] {
   const operations = options.operations?.split(",");
   const chosen = options.callers?.split(",").map(Number);
-  if (options.goals) {
-    return GOALS.filter(({ operation, callers }) =>
+  if (options.published) {
+    return PUBLISHED.filter(({ operation, callers }) =>
       operations?.includes(operation) !== false && chosen?.includes(callers) !== false
     );
   }
@@ -204,7 +204,7 @@ for (const [valueBytes, ofSize] of Map.groupBy(workloads(), (workload) => worklo
     }
   });
 }
-if (options.summary) console.log(summaryTable(measured));
+if (options.summary) console.log(summaryTables(measured));
 else if (!options.json) {
   console.log(figures?.map((figure) => briefTable(measured, figure)).join("\n\n") ?? table(measured));
 }

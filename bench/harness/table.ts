@@ -35,41 +35,48 @@ export function briefTable(measured: readonly Measured[], { title, isRatio, of }
   return aligned([[title, ...new Set(measured[0]?.results.map(clientOf))], ...rows]);
 }
 
-/** One row per workload. A cell of this client has one figure per runtime. */
-export function summaryTable(measured: readonly Measured[]): string {
-  const names = [...new Set(measured.flatMap(({ results }) => results.map(({ client }) => client)))];
-  const compared = names.filter((name) => name !== REFERENCE);
-  const others = names.filter((name) => !["public", "bare", "contract", "before"].includes(name));
-  const hasGoals = measured.some(({ workload }) => workload.goal !== undefined);
-  const rows = measured.map(({ workload, results }) => {
-    const medians = (name: string, { of }: Figure): number[] => {
-      const byRuntime = Map.groupBy(results.filter(({ client }) => client === name), clientOf);
-      return Array.from(byRuntime.values(), (rounds) => median(rounds.map(of)));
-    };
-    const withOthers = (figure: Figure, format: (value: number) => string): string => {
-      const cell = (name: string): string => medians(name, figure).map(format).join(" / ");
-      return `${cell("public")} (${others.map(cell).join(", ")})`;
-    };
-    const [reference = NaN] = medians(REFERENCE, FIGURES.cpu);
-    return [
-      labelOf(workload),
+/** The tables of bench/README.md, with one row per workload: CPU time, then p99 latency and memory. */
+export function summaryTables(measured: readonly Measured[]): string {
+  const all = measured.flatMap(({ results }) => results);
+  const clients = [...new Map(all.map((result) => [clientOf(result), result])).values()];
+  const names = [...new Set(clients.map(({ client }) => client))];
+  const columns = names.flatMap((name) => clients.filter(({ client }) => client === name));
+  const compared = columns.filter(({ client }) => client !== REFERENCE);
+  const complete = columns.filter(({ client }) => !["bare", "contract", "before"].includes(client));
+  const cpuRows = [["operation", "callers", `${REFERENCE}, µs`, ...compared.map(titleOf)]];
+  const otherRows = [[
+    "operation",
+    "callers",
+    ...complete.map((column) => `${titleOf(column)}, ms`),
+    ...complete.map((column) => `${titleOf(column)}, MB`),
+  ]];
+  for (const { workload, results } of measured) {
+    const cells = (of: readonly Result[], figure: Figure, format: (value: number) => string): string[] =>
+      of.map((column) => {
+        const rounds = results.filter((result) => clientOf(result) === clientOf(column));
+        return rounds.length === 0 ? "" : format(median(rounds.map(figure.of)));
+      });
+    const reference = median(results.filter(({ client }) => client === REFERENCE).map(FIGURES.cpu.of));
+    const label = [operationOf(workload), `${workload.callers}`];
+    cpuRows.push([
+      ...label,
       reference.toFixed(0),
-      ...hasGoals ? [`${workload.goal ?? ""}`] : [],
-      ...compared.map((name) =>
-        medians(name, FIGURES.cpu).map((cpu) => (cpu / reference).toFixed(2)).join(" / ")
-      ),
-      withOthers(FIGURES.p99, (us) => (us / 1000).toFixed(us < 9_950 ? 1 : 0)),
-      withOthers(FIGURES.rss, (mb) => mb.toFixed(0)),
-    ];
-  });
-  return aligned([[
-    "operation, callers",
-    `${REFERENCE}, CPU µs`,
-    ...hasGoals ? ["goal"] : [],
-    ...compared.map((name) => name === "public" ? "this client" : name),
-    `p99 ms (${others.join(", ")})`,
-    `RSS MB (${others.join(", ")})`,
-  ], ...rows]);
+      ...cells(compared, FIGURES.cpu, (us) => (us / reference).toFixed(2)),
+    ]);
+    otherRows.push([
+      ...label,
+      ...cells(complete, FIGURES.p99, (us) => (us / 1000).toFixed(us < 9_950 ? 1 : 0)),
+      ...cells(complete, FIGURES.rss, (mb) => mb.toFixed(0)),
+    ]);
+  }
+  return `${aligned(cpuRows)}\n\n${aligned(otherRows)}`;
+}
+
+/** Returns a column title such as "Deno", "bare Deno" or "client-go". */
+function titleOf({ client, runtime }: Result): string {
+  const name = runtime.replace(/^./, (first) => first.toUpperCase());
+  if (client === "public") return name;
+  return ["bare", "contract", "before"].includes(client) ? `${client} ${name}` : client;
 }
 
 function clientOf({ client, runtime }: Result): string {
@@ -142,8 +149,6 @@ export interface Workload {
   readonly operation: string;
   readonly callers: number;
   readonly valueBytes: number;
-  /** The target for CPU time per operation against the stub, relative to client-go. */
-  readonly goal?: number | undefined;
 }
 
 const DEFAULT_VALUE_BYTES = 100;
@@ -161,24 +166,29 @@ export const TXN_OPERATIONS: readonly string[] = [
   "txn2-update",
 ];
 
-export const GOALS: readonly Workload[] = [
-  { operation: "get", callers: 256, goal: 0.3 },
-  { operation: "put", callers: 256, goal: 0.35 },
-  { operation: "batchGet", callers: 256, goal: 0.8 },
-  { operation: "scan", callers: 256, goal: 0.6 },
-  { operation: "get", callers: 1, goal: 0.9 },
-  { operation: "get", callers: 1, valueBytes: LARGE, goal: 1 },
-  { operation: "put", callers: 1, valueBytes: LARGE, goal: 1.2 },
-  { operation: "put", callers: 64, valueBytes: LARGE, goal: 1 },
-  { operation: "snapshotBatchGet", callers: 64, goal: 0.6 },
-  { operation: "snapshotScan", callers: 64, goal: 0.8 },
-  { operation: "txn1-1pc", callers: 64, goal: 0.7 },
-  { operation: "txn1-pessimistic", callers: 64, goal: 0.8 },
-  { operation: "txn2-update", callers: 64, goal: 0.8 },
+/** The rows that bench/README.md publishes for the stub. */
+export const PUBLISHED: readonly Workload[] = [
+  { operation: "get", callers: 256 },
+  { operation: "put", callers: 256 },
+  { operation: "batchGet", callers: 256 },
+  { operation: "scan", callers: 256 },
+  { operation: "get", callers: 1 },
+  { operation: "get", callers: 1, valueBytes: LARGE },
+  { operation: "put", callers: 1, valueBytes: LARGE },
+  { operation: "put", callers: 64, valueBytes: LARGE },
+  { operation: "snapshotBatchGet", callers: 64 },
+  { operation: "snapshotScan", callers: 64 },
+  { operation: "txn1-1pc", callers: 64 },
+  { operation: "txn1-pessimistic", callers: 64 },
+  { operation: "txn2-update", callers: 64 },
 ].map((workload) => ({ valueBytes: DEFAULT_VALUE_BYTES, ...workload }));
 
 /** Returns a workload's name in a table. */
-export function labelOf({ operation, callers, valueBytes }: Workload): string {
+export function labelOf(workload: Workload): string {
+  return `${operationOf(workload)}, ${workload.callers}`;
+}
+
+function operationOf({ operation, valueBytes }: Workload): string {
   const size = valueBytes % 1024 === 0 ? `${valueBytes / 1024} KiB` : `${valueBytes} B`;
-  return `${operation}${valueBytes === DEFAULT_VALUE_BYTES ? "" : ` ${size}`}, ${callers}`;
+  return valueBytes === DEFAULT_VALUE_BYTES ? operation : `${operation} ${size}`;
 }
