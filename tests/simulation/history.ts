@@ -21,11 +21,10 @@ export interface TxnRecord {
   readonly isCausal: boolean;
   /** Whether reads use an unknown timestamp after `startTs`. */
   readonly readsAfterStartTs: boolean;
-  /**
-   * The real startTs of an attempt with pre-locks. If it loses one, it reads that key as it was at some time
-   * since, and must then fail.
-   */
-  readonly preLockedFromTs?: bigint | undefined;
+  /** Set for an attempt that locked keys before its callback ran. */
+  readonly preLocks?: PreLocks | undefined;
+  /** Whether the caller received a result or an error that depends on the reads. */
+  isReported: boolean;
   /**
    * Other transactions may roll back expired flushed locks, after which this one no longer reads those
    * writes.
@@ -39,6 +38,12 @@ export interface TxnRecord {
   commitTs: bigint | undefined;
   commitCalledAt: number | undefined;
   commitResolvedAt: number | undefined;
+}
+
+export interface PreLocks {
+  readonly readTs: bigint;
+  /** The for_update_ts of each lock. */
+  readonly lockedAt: ReadonlyMap<string, bigint>;
 }
 
 export interface ReadRecord {
@@ -63,7 +68,7 @@ export class History {
   add(
     record:
       & Pick<TxnRecord, "description" | "startedAt" | "startTs">
-      & Partial<Pick<TxnRecord, "isCausal" | "readsAfterStartTs" | "preLockedFromTs" | "isPipelined">>,
+      & Partial<Pick<TxnRecord, "isCausal" | "readsAfterStartTs" | "preLocks" | "isPipelined">>,
   ): TxnRecord {
     const txn: TxnRecord = {
       isCausal: false,
@@ -78,6 +83,7 @@ export class History {
       locked: new Set(),
       markerKey: undefined,
       outcome: "failed",
+      isReported: false,
       commitTs: undefined,
       commitCalledAt: undefined,
       commitResolvedAt: undefined,
@@ -94,7 +100,7 @@ export class History {
   check(): void {
     const versions = this.#versions();
     for (const txn of this.txns) {
-      for (const read of txn.reads.filter((read) => !mayBeOfLostLock(txn, read, versions))) {
+      for (const read of txn.reads.filter((read) => !isOfLostLock(txn, read, versions))) {
         if (typeof read.at !== "number") this.#checkRead(txn, read.at, { read, versions });
       }
       this.#checkUnknownSnapshots(txn, versions);
@@ -168,7 +174,7 @@ export class History {
   #checkUnknownSnapshots(txn: TxnRecord, versions: Map<string, Version[]>): void {
     const snapshots = new Map<number, ReadRecord[]>();
     for (const read of txn.reads) {
-      if (typeof read.at !== "number" || mayBeOfLostLock(txn, read, versions)) continue;
+      if (typeof read.at !== "number" || isOfLostLock(txn, read, versions)) continue;
       snapshots.set(read.at, [...snapshots.get(read.at) ?? [], read]);
       // A key that was locked later may have a newer version.
       if (txn.writes.has(read.key) && !txn.locked.has(read.key)) {
@@ -256,18 +262,18 @@ function nameOf({ id, description, startTs, commitTs, outcome }: TxnRecord): str
   return `#${id} (${description}, ${startTs} to ${commitTs ?? outcome})`;
 }
 
-/** Whether a failed attempt has read a value that was current at some time after it began to pre-lock keys. */
-function mayBeOfLostLock(
-  txn: TxnRecord,
+/**
+ * Whether a discarded attempt has read the value in the response to a pre-lock that was then lost. The proof
+ * of the loss is another transaction's commit to the key between the lock and the attempt's snapshot.
+ */
+function isOfLostLock(
+  { preLocks, outcome, isReported }: TxnRecord,
   { key, value }: ReadRecord,
   versions: Map<string, Version[]>,
 ): boolean {
-  const { preLockedFromTs: fromTs } = txn;
-  if (fromTs === undefined || txn.outcome !== "failed") return false;
+  const lockedAt = preLocks?.lockedAt.get(key);
+  if (preLocks === undefined || lockedAt === undefined || outcome !== "failed" || isReported) return false;
   const list = versions.get(key) ?? [];
-  const before = list.findLast(({ commitTs }) => commitTs <= fromTs);
-  const since = list.filter(({ commitTs }) =>
-    commitTs > fromTs && (txn.readsAfterStartTs || commitTs <= txn.startTs)
-  );
-  return [before, ...since].some((version) => version?.value === value);
+  return list.some(({ commitTs }) => commitTs > lockedAt && commitTs <= preLocks.readTs) &&
+    list.findLast(({ commitTs }) => commitTs <= lockedAt)?.value === value;
 }

@@ -11,6 +11,7 @@ import type { SnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts
 import type { Transaction } from "../../src/txn/transaction/api.ts";
 import type { CallOptions, Timestamp } from "../../src/types.ts";
 import type { History, TxnRecord } from "./history.ts";
+import { Refusal } from "./programs.ts";
 import { ClientCrashed, type SimClient, type Simulation } from "./simulation.ts";
 
 /**
@@ -38,7 +39,7 @@ type FailureKind = (typeof FAILURE_KINDS)[number];
 
 const EXPECTED_KINDS: ReadonlySet<string> = new Set(FAILURE_KINDS);
 
-export type Outcome = "committed" | "undetermined" | "crashed" | "canceled" | "protocol" | FailureKind;
+export type Outcome = "committed" | "undetermined" | "crashed" | "canceled" | "refused" | "protocol" | FailureKind;
 
 /** Records the reads of a snapshot or transaction. */
 export class RecordedReads {
@@ -302,13 +303,13 @@ export async function runCall(
     // A pessimistic retry first locks the conflicting keys, and reads at that forUpdateTs.
     const readsAfterStartTs = txn.mode === "pessimistic" && attempts.length > 0;
     const startTs = readsAfterStartTs ? txn.startTs : txn.readTs;
-    const preLockedFromTs = txn.readTs > txn.startTs ? txn.startTs : undefined;
+    const preLocks = { readTs: txn.readTs, lockedAt: client.grantedLocks.of(txn.startTs) };
     const record = history.add({
       description,
       startedAt,
       startTs,
       readsAfterStartTs,
-      preLockedFromTs,
+      preLocks,
       isPipelined,
     });
     for (const before of attempts) before.outcome = "failed";
@@ -328,6 +329,7 @@ export async function runCall(
         return "canceled";
       }
       if (record === undefined) throw error;
+      record.isReported = error instanceof Refusal || (TikvError.is(error) && error.kind === "key-exists");
       return await recordFailure(sim, { record, client, error });
     }
     const record = attempts.at(-1);
@@ -414,6 +416,7 @@ async function recordFailure(
 /** Returns the outcome for an expected error, and rethrows any other. */
 function outcomeOfError({ hasCorruptResponses }: Simulation, error: unknown): Outcome {
   if (error instanceof ClientCrashed) return "crashed";
+  if (error instanceof Refusal) return "refused";
   if (hasCorruptResponses && TikvError.is(error) && error.kind === "protocol") return "protocol";
   if (TikvError.is(error) && EXPECTED_KINDS.has(error.kind)) return error.kind as FailureKind;
   throw error;

@@ -12,6 +12,7 @@ import type { Interceptor } from "../../src/observe/interceptor.ts";
 // Preloaded: the client imports these lazily for feeds, and virtual time must not advance during an import.
 import "../../src/changes/feed_streams.ts";
 import "../../src/changes/reader.ts";
+import { GrantedLocks } from "./granted_locks.ts";
 import { Nemesis } from "./nemesis.ts";
 
 export interface SimulationOptions {
@@ -47,12 +48,14 @@ export class ClientCrashed extends Error {}
 /** A client that can simulate a crash. */
 export class SimClient {
   readonly client: Client;
+  readonly grantedLocks: GrantedLocks;
   readonly #crashed: Promise<never>;
   readonly #crash: (reason: unknown) => void;
   readonly #state: { isCrashed: boolean };
 
-  private constructor(client: Client, state: { isCrashed: boolean }) {
+  private constructor(client: Client, state: { isCrashed: boolean }, grantedLocks: GrantedLocks) {
     this.client = client;
+    this.grantedLocks = grantedLocks;
     this.#state = state;
     let crash: (reason: unknown) => void = () => {};
     this.#crashed = new Promise<never>((_, reject) => crash = reject);
@@ -62,17 +65,20 @@ export class SimClient {
 
   static async open(cluster: Playground | readonly string[], options: ConnectOptions): Promise<SimClient> {
     const state = { isCrashed: false };
+    const grantedLocks = new GrantedLocks();
     const neverSettles = new Promise<never>(() => {});
     const client = await connect(cluster, {
       timeoutMs: 10_000,
       ...options,
       interceptors: [async (call, next) => {
         if (state.isCrashed) return await neverSettles;
+        grantedLocks.onRequest(call);
         const response = await next(call);
+        grantedLocks.onResponse(call, response);
         return state.isCrashed ? await neverSettles : response;
       }, ...options.interceptors ?? []],
     });
-    return new SimClient(client, state);
+    return new SimClient(client, state, grantedLocks);
   }
 
   get isCrashed(): boolean {
