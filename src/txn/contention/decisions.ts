@@ -61,8 +61,8 @@ export interface StallFacts {
   readonly heldMs: number;
   /** A longer hold is not just another retry's turn in a lock queue. */
   readonly slowMs: number;
-  /** Whether the callback's last run began while that transaction held the key. */
-  readonly isConfirmed: boolean;
+  /** The time since the callback was last called. */
+  readonly waitedMs: number;
   readonly isConflictKey: boolean;
   /** Whether the call has waited for stalled keys that it would lose, or has skipped this key before. */
   readonly hasInvested: boolean;
@@ -76,13 +76,14 @@ export interface StallFacts {
  * costs an attempt and the place in TiKV's queue. When these are valuable, it first waits half its time.
  */
 export function skipsStalledKey(facts: StallFacts): boolean {
-  const { access, heldMs, slowMs, isConfirmed, isConflictKey, hasInvested, canRetry, remainingMs } = facts;
+  const { access, heldMs, slowMs, waitedMs, isConflictKey, hasInvested, canRetry, remainingMs } = facts;
   if (heldMs < slowMs) return false;
   // A lock does not block reads, and a key that is rarely unlocked rarely changes.
   if (access === "read") return true;
-  if (isConfirmed) return false;
   if (canRetry && !hasInvested) return true;
-  return heldMs >= remainingMs && (canRetry || isConflictKey);
+  // A last attempt fails if it is wrong, so it skips only a key whose conflict may have changed the choice.
+  const maySkip = canRetry || (isConflictKey && !hasInvested);
+  return maySkip && Math.min(heldMs, waitedMs) >= Math.max(slowMs, remainingMs);
 }
 
 const MAX_UNLOCKED_READS = 8;

@@ -17,7 +17,7 @@
 //   the others that need it wait for that attempt. Meanwhile it holds no keys, except stalled ones that it
 //   would otherwise never get together (`stall_history.ts`).
 // - A prediction alone does not justify waiting for a slow holder. The attempt skips that key, and the next
-//   one waits for it only if the callback has needed it again.
+//   one waits for it only if the callback has needed it again, and for half of the remaining time.
 // - A lease bounds the callback, and a long wait for any other lock releases the reservation. A commit fails
 //   on a lock instead of waiting, unless it is the last attempt.
 // - A transaction that a reserved callback starts, on any client, goes to the front of its queue. It releases

@@ -75,7 +75,7 @@ export class ReservationPlan {
         heldMs: stall.lastSeenAt - stall.firstSeenAt,
         // The lease exceeds its base by twice the duration of the callback.
         slowMs: Math.max(LOCK_WAIT_MS, leaseMs - LEASE_MS),
-        isConfirmed: stall.firstSeenAt <= calledAt,
+        waitedMs: stall.lastSeenAt - calledAt,
         isConflictKey: conflictKeys.has(key),
         hasInvested: keptKeys !== undefined || stalls.skippedKeys.has(key),
         canRetry,

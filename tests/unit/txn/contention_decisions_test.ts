@@ -97,7 +97,7 @@ const SLOW_HOLDER: StallFacts = {
   access: "update",
   heldMs: 1_000,
   slowMs: 300,
-  isConfirmed: false,
+  waitedMs: 1_000,
   isConflictKey: true,
   hasInvested: false,
   canRetry: true,
@@ -108,11 +108,12 @@ for (
   const [facts, expected] of [
     [{}, true],
     [{ heldMs: 0 }, false],
-    [{ isConfirmed: true, remainingMs: 1 }, false],
-    [{ isConfirmed: true, canRetry: false, access: "read" }, true],
+    [{ hasInvested: true, remainingMs: 1_000, waitedMs: 500 }, false],
+    [{ hasInvested: true, canRetry: false, access: "read" }, true],
     [{ hasInvested: true }, false],
     [{ hasInvested: true, remainingMs: 1_000 }, true],
     [{ canRetry: false }, false],
+    [{ canRetry: false, remainingMs: 1_000, hasInvested: true }, false],
     [{ canRetry: false, remainingMs: 1_000 }, true],
     [{ canRetry: false, remainingMs: 1_000, isConflictKey: false }, false],
   ] as const satisfies [Partial<StallFacts>, boolean][]

@@ -187,6 +187,19 @@ test("a retry stops waiting for a job that is claimed during the wait and then l
   assert.equal((await fixture.run(Promise.all([claim, worker, commit])))[0], "z/2");
 });
 
+test("a retry stops waiting for a locked row when the key that led to it has changed", async () => {
+  await using fixture = await start();
+  const other = await fixture.open();
+  await fixture.run(hold(fixture, other, { key: "shard/0" }));
+  const moved = fixture.sleep(3_000).then(() => run(other, (txn) => txn.increment("current")));
+  const written = run(fixture.client, async (txn) => {
+    const shard = `shard/${await txn.get("current") ?? 0n}`;
+    await addToAll(txn, ["count", shard]);
+    return shard;
+  });
+  assert.equal((await fixture.run(Promise.all([written, moved])))[0], "shard/1");
+});
+
 test("a retry's readTs is recent after a wait that ended in a rollback", async () => {
   await using fixture = await start();
   const other = await fixture.open();
