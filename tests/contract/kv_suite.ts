@@ -62,6 +62,31 @@ export function kvSuite(backend: Backend): void {
 
   contract(
     backend,
+    "KV versionstamps increase per key when clients write overlapping pairs of keys",
+    {},
+    async ({ prefix, connect }) => {
+      const keys = [["a"], ["b"], ["c"], ["d"]];
+      const versionstamps = new Map<string, string[]>();
+      await Promise.all(Array.from({ length: 6 }, async (_, caller) => {
+        using kv = open(await connect(), prefix);
+        for (let i = 0; i < 8; i++) {
+          const pair = [keys[(caller + i) % 4], keys[(caller + i + 1 + caller % 3) % 4]] as KvKey[];
+          assert.ok((await pair.reduce((write, key) => write.sum(key, 1n), kv.atomic()).commit()).ok);
+          for (const { key: [name], value, versionstamp } of await kv.getMany<KvU64[]>(keys)) {
+            const byValue = versionstamps.get(name as string) ?? [];
+            if (value !== null) byValue[Number(value.value)] = versionstamp;
+            versionstamps.set(name as string, byValue);
+          }
+        }
+      }));
+      for (const byValue of versionstamps.values()) {
+        assert.deepEqual(Object.values(byValue), Object.values(byValue).sort());
+      }
+    },
+  );
+
+  contract(
+    backend,
     "only one of several KV commits that check the same entry succeeds",
     {},
     async ({ client, prefix }) => {

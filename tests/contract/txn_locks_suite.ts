@@ -39,6 +39,24 @@ async function isPending(fixture: Fixture, call: Promise<unknown>): Promise<bool
 }
 
 export function txnLocksSuite(backend: Backend): void {
+  contract(backend, "a retry claims the next job while the first stays locked", {}, async (fixture) => {
+    await write(fixture, { a: "ready", b: "ready" });
+    let worker: Transaction | undefined;
+    const claimed = await (await fixture.connect()).transaction(async (root) => {
+      const jobs = root.sub(fixture.prefix);
+      const job = text(await jobs.get("a")) === "ready" ? "a" : "b";
+      jobs.put(job, "claimed");
+      if (worker === undefined) {
+        await write(fixture, { a: "claimed" });
+        worker = (await lockingTxn(fixture)).view;
+        await worker.lock(["a"]);
+      }
+      return job;
+    });
+    await worker?.rollback();
+    assert.deepEqual([claimed, await scanAll(fixture)], ["b", { a: "claimed", b: "claimed" }]);
+  });
+
   contract(
     backend,
     "[TXN-114] batchGetForUpdate() returns values whose total size exceeds maxResponseBytes",
