@@ -15,7 +15,7 @@ export class GrantedLocks {
 
   onRequest({ method, request }: InterceptedCall): void {
     if (method !== "KVPessimisticRollback") return;
-    const { startVersion, forUpdateTs, keys } = request as RollbackRequest;
+    const { startVersion, forUpdateTs = 0n, keys } = request as RollbackRequest;
     const locks = this.#byTxn.get(startVersion);
     for (const key of keys.map((key) => DECODER.decode(key))) {
       if ((locks?.get(key) ?? 0n) <= forUpdateTs) locks?.delete(key);
@@ -24,7 +24,7 @@ export class GrantedLocks {
 
   onResponse({ method, request }: InterceptedCall, response: unknown): void {
     if (method !== "KvPessimisticLock") return;
-    const { startVersion, forUpdateTs, mutations } = request as PessimisticLockBody;
+    const { startVersion, forUpdateTs = 0n, mutations } = request as PessimisticLockBody;
     const result = response as PessimisticLockResponse;
     const ts = result.regionError === undefined ? lockedAt(result, forUpdateTs) : undefined;
     if (ts === undefined) return;

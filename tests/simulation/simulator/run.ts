@@ -11,6 +11,8 @@ import { countWrites, read as readRaw, runOperation as actRaw } from "../../chec
 import { type KeyValueSource, randomOperation, randomPipelinedOperation } from "../actions.ts";
 import { Follower, injectFeedFaults } from "../follower.ts";
 import { History } from "../history.ts";
+import { LayerRun } from "../layers/layer_run.ts";
+import { LAYERS } from "../layers/layers.ts";
 import { Nemesis } from "../nemesis.ts";
 import { type RecordedTxn, resolveOutcomes, runCall, runSnapshot, runTxn } from "../recorded.ts";
 import { SimClient, simulate, type Simulation } from "../simulation.ts";
@@ -45,7 +47,7 @@ export async function runScenario(
   const { stackTraceLimit } = Error;
   if (!hasStacks) Error.stackTraceLimit = 0;
   try {
-    return await runOnce(scenario);
+    return await (scenario.layer === "" ? runOnce(scenario) : runLayer(scenario));
   } finally {
     Error.stackTraceLimit = stackTraceLimit;
   }
@@ -89,6 +91,38 @@ async function runOnce(scenario: Scenario): Promise<ScenarioResult> {
   assert.ok(run !== undefined);
   const { stats, history, raw, longestMs } = run;
   return { stats, history, raw, longestMs, virtualMs, trace: trace.digest(), requests: trace.requests };
+}
+
+async function runLayer(scenario: Scenario): Promise<ScenarioResult> {
+  const { seed, layer, apiVersion, stores, clients, skewMs, faults, tsoStepMs } = scenario;
+  const LayerWorkload = await LAYERS[layer]?.();
+  if (LayerWorkload === undefined) {
+    throw new RangeError(
+      `Cannot simulate the layer "${layer}": expected one of ${Object.keys(LAYERS).join(", ")}`,
+    );
+  }
+  const trace = new Trace();
+  let run: LayerRun | undefined;
+  let virtualMs = 0;
+  await simulate(seed, {
+    clients,
+    splitKeys: [],
+    hasFaults: false,
+    timeoutMs: TIMEOUT_MS,
+    hasCorruptResponses: faults.includes("corrupt-responses"),
+    interceptors: [trace.interceptor],
+    skewMs: (sim) => Math.round(skewMs * (2 * sim.random.next() - 1)),
+    cluster: { stores, pdMembers: 3, apiVersion, scatterRegions: true, tsoStepMs },
+  }, async (sim) => {
+    const startMs = sim.clock.now();
+    run = new LayerRun(sim, scenario, new LayerWorkload(sim));
+    await run.run();
+    virtualMs = sim.clock.now() - startMs;
+    return () => Promise.resolve();
+  });
+  assert.ok(run !== undefined);
+  const [{ stats, longestMs }, { requests }] = [run, trace];
+  return { stats, history: new History(), raw: [], longestMs, virtualMs, trace: trace.digest(), requests };
 }
 
 class Run {

@@ -52,6 +52,8 @@ export interface Scenario {
   /** The multiple of a store's capacity that is offered after the faults. */
   readonly overload: number;
   readonly tsoStepMs: number;
+  /** A key of `LAYERS`, whose workload then replaces the features; empty for none. Set it with `--with`. */
+  readonly layer: string;
 }
 
 export function generateScenario(seed: number): Scenario {
@@ -99,6 +101,7 @@ export function generateScenario(seed: number): Scenario {
     pdServiceMs: random.pick([0, 0.1, 0.5]),
     overload: random.pick([1.5, 2, 4]),
     tsoStepMs: random.pick([1, 50]),
+    layer: "",
   };
 }
 
