@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Collections, expiring entries and Deno KV store auxiliary keys outside their prefix. A backup or restore of
-// the prefix omits those keys.
+// Collections, expiring entries and Deno KV store auxiliary keys outside their prefix. A backup, export, copy or
+// restore of the prefix omits those keys.
 
 import { type Client, TikvError } from "../../mod.ts";
 import { covers, type KeyRange, prefixRange } from "../../src/bytes/key_range.ts";
@@ -8,6 +8,8 @@ import { toBytes } from "../../src/bytes/utf8.ts";
 import { formatRange } from "../args/options.ts";
 import { warn } from "../terminal/log.ts";
 import type { Omission } from "./manifest.ts";
+
+type Transfer = "backed up" | "restored" | "exported" | "dumped" | "copied";
 
 /**
  * Returns the ranges where the default layouts store auxiliary keys (indexes, expiry entries, queues), except
@@ -26,7 +28,7 @@ export function auxiliaryRangesOf(range: KeyRange): (readonly [Omission, KeyRang
 export async function findOmissions(
   client: Client,
   range: KeyRange,
-  { signal }: { readonly signal: AbortSignal },
+  { signal }: { readonly signal?: AbortSignal | undefined },
 ): Promise<Omission[]> {
   const [omissions, options] = [[] as Omission[], { signal, timeoutMs: LOOKUP_TIMEOUT_MS }];
   try {
@@ -41,10 +43,21 @@ export async function findOmissions(
   return omissions;
 }
 
+/** Warns of each kind of auxiliary keys that the cluster has for a range. */
+export async function warnOfOmissions(
+  client: Client,
+  range: KeyRange,
+  { action, signal }: { readonly action: Transfer; readonly signal?: AbortSignal | undefined },
+): Promise<void> {
+  for (const kind of await findOmissions(client, range, { signal })) {
+    warn(formatOmission(kind, { range, action }));
+  }
+}
+
 /** For example `the collection indexes under prefix "index/a/" are not backed up: …`. */
 export function formatOmission(
   kind: Omission,
-  { range, action }: { readonly range: KeyRange; readonly action: "backed up" | "restored" },
+  { range, action }: { readonly range: KeyRange; readonly action: Transfer },
 ): string {
   const { name, effect } = AUXILIARY_KEY_KINDS[kind];
   return `the ${name} under ${formatRange(auxiliaryRangeOf(kind, range))} are not ${action}: ${effect}`;

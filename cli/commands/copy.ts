@@ -22,6 +22,7 @@ import { UsageError } from "../args/arguments.ts";
 import { formatDuration, formatTime, getDurationOption } from "../args/duration.ts";
 import { type CommandLine, getStringOption, loadConnectOptions, parseRange } from "../args/options.ts";
 import { openFeed } from "../backup/backup_run.ts";
+import { warnOfOmissions } from "../backup/omissions.ts";
 import type { ClientCommand } from "../client/connect.ts";
 import { assertTransactionalRange, checkDataMode } from "../client/data_mode.ts";
 import { formatBytes } from "../formats/encoding.ts";
@@ -170,6 +171,7 @@ class CopyJob {
     if (this.#state === undefined) {
       await this.#assertFeedSupported(shutdownSignal);
       await this.#prepareTarget(shutdownSignal);
+      await warnOfOmissions(source, range, { action: "copied", signal: shutdownSignal });
     }
     // The name is deterministic, so that a resumed copy reuses the barrier of the previous run, even after a
     // crash.

@@ -2,6 +2,7 @@
 // `tikv dump`: prints a range as JSON Lines.
 
 import { type Client, connect, type Entry, type RangeInput, type Raw } from "../../mod.ts";
+import { toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
 import { MAX_DATE_MS } from "../args/duration.ts";
 import {
@@ -12,6 +13,7 @@ import {
   loadConnectOptions,
   parseRange,
 } from "../args/options.ts";
+import { warnOfOmissions } from "../backup/omissions.ts";
 import { areMvccKeys, dataModeHint } from "../client/data_mode.ts";
 import { createDataStore, getRawClient, parseTsOption, supportsTtl } from "../client/data_store.ts";
 import { type DumpLine, type Encodings, toDumpLine } from "../formats/export_format.ts";
@@ -45,6 +47,9 @@ export async function dump(client: Client, args: CommandLine, print: Print): Pro
     if (ttlClient !== client) await ttlClient?.close();
   }
   if (isFirstPage) await rejectOtherMode(args, range);
+  if (args.values.txn === true && limit === undefined) {
+    await warnOfOmissions(client, toRange(range), { action: "dumped" });
+  }
   return 0;
 }
 

@@ -12,6 +12,7 @@ import { type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
 import { formatTime } from "../args/duration.ts";
 import { type CommandLine, parseRange } from "../args/options.ts";
+import { warnOfOmissions } from "../backup/omissions.ts";
 import type { ClientCommand } from "../client/connect.ts";
 import { hasRawData } from "../client/data_mode.ts";
 import { parseTsOption } from "../client/data_store.ts";
@@ -81,6 +82,7 @@ export async function exportCommand(args: CommandLine): Promise<ClientCommand> {
       fileBytes: 0,
       resumeKey: range.start,
     };
+    await warnOfOmissions(client, range, { action: "exported" });
     return await run(client, { args, path, manifest: start }, { print, previousManifest: manifest });
   };
 }

@@ -7,6 +7,7 @@ import type { Client, RangeInput } from "../../mod.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { keyAfter } from "../../src/bytes/key_range.ts";
 import { type CommandLine, getNumberOption, getPdAddresses } from "../args/options.ts";
+import { warnOfOmissions } from "../backup/omissions.ts";
 import type { ClientCommand } from "../client/connect.ts";
 import { loadSizeLimits, sizeLimitError } from "../client/limits.ts";
 import { formatBytes } from "../formats/encoding.ts";
@@ -58,6 +59,7 @@ export async function importCommand(args: CommandLine): Promise<ClientCommand> {
   }
   return async (client, print) => {
     if (range !== undefined) await writeEntries(client, file, range);
+    await warnOfOmissions(client, manifest.range, { action: "restored" });
     if (args.isJson) {
       await print(formatJson({ entries: manifest.entries, checksum: manifest.checksum }));
     } else {
