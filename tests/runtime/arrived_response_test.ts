@@ -50,6 +50,11 @@ const WRITES: Record<string, Write> = {
   "a 1PC": commit("KvPrewrite", "1pc"),
   "an async commit": commit("KvPrewrite", "async"),
   "a 2PC": commit("KvCommit", "2pc"),
+  "a write to PD": {
+    method: "Put",
+    isToPd: true,
+    run: (client, options) => client.pd.storage.put("k", "1", options),
+  },
 };
 
 const ENDINGS: Record<string, Ending> = {

@@ -3,6 +3,7 @@
 import { onAborted } from "../../async/sync/abort.ts";
 import { Canceler } from "../../async/sync/canceler.ts";
 import { Deadline } from "../../async/time/deadline.ts";
+import { onResponseOverdue } from "../../async/time/pending_io.ts";
 import { TikvError } from "../../errors.ts";
 
 /** Tracks in-flight PD calls, so that `close()` can cancel them. */
@@ -24,16 +25,26 @@ export class CallScope {
 
   /**
    * Runs `work` with a deadline that is also aborted on close. Settles by that deadline even if the work
-   * ignores it.
+   * ignores it, but while `hasSentWrite()`, only after a response that has arrived is read.
    */
-  async run<T>(deadline: Deadline, action: string, work: (deadline: Deadline) => Promise<T>): Promise<T> {
+  async run<T>(
+    deadline: Deadline,
+    action: string,
+    work: (deadline: Deadline) => Promise<T>,
+    hasSentWrite: () => boolean = () => false,
+  ): Promise<T> {
     this.throwIfClosed();
     deadline.throwIfExpired(action);
     const { signal, release } = this.track(deadline.token);
     const scopedDeadline = new Deadline(deadline.clock, deadline.at, signal, deadline.startedAt);
+    let stop: (() => void) | undefined;
     try {
-      return await scopedDeadline.race(work(scopedDeadline), action);
+      return await new Promise<T>((resolve, reject) => {
+        work(scopedDeadline).then(resolve, reject);
+        stop = onResponseOverdue(scopedDeadline, { action, isSent: hasSentWrite }, reject);
+      });
     } finally {
+      stop?.();
       release();
     }
   }

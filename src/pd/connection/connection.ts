@@ -215,6 +215,7 @@ export class PdConnection {
         call.deadline,
         `call ${request.name} of PD`,
         (deadline) => this.#run(request, { ...call, deadline, attempt }),
+        () => attempt.isOpen && call.isWrite === true,
       );
     } catch (error) {
       // The scope rejects on timeout or abort without waiting for the attempt in flight.
