@@ -3,13 +3,14 @@
 // sleeps.
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Server } from "../../tools/cluster/server.ts";
 import { runOnCluster } from "../../tools/gate/cluster_steps.ts";
 import { execute, ROOT } from "../../tools/gate/execute.ts";
+import { CACHE_DIR } from "../../tools/runtimes.ts";
 
 const STUB_SCRIPTS = {
   "tiup": `if [ "$1" = --binary ]; then echo "$(dirname "$0")/\${2%%:*}-server"; fi`,
@@ -95,6 +96,7 @@ for (
     const store = `const store = Deno.env.get("TIKV_CLUSTER_DIR") + "/store0";`;
     await writeFile(file, `${store} Deno.test("passes", () => ${code});`);
     const binaries = { pd: `${bin.folder}/pd-server`, store: `${bin.folder}/tikv-server` };
+    const logs = join(CACHE_DIR, "reports", "servers");
     let output = "";
     const outcome = await runOnCluster({ binaries, apiVersion: "v1", stores: 1 }, {
       name: "control",
@@ -103,6 +105,9 @@ for (
     });
     assert.deepEqual(outcome, { passed: 1, failed: 1, skipped: 0 });
     assert.ok(output.includes(`store0 ${expected}`), output);
+    const name = /tikv-cluster-\w+/.exec(output)?.[0] ?? assert.fail(output);
+    assert.ok((await readdir(join(logs, name))).includes("store0.out"), "the server logs are kept");
+    await rm(join(logs, name), { recursive: true });
   });
 }
 

@@ -63,7 +63,9 @@ export async function runOnCluster(
       outcomes.push(outcome, ...crashes.map(() => FAILED));
       if (crashes.length > 0) break;
     }
-    return sum(outcomes);
+    const total = sum(outcomes);
+    if (total.failed > 0) cluster.keepLogs();
+    return total;
   });
 }
 
