@@ -557,4 +557,19 @@ export const OWN: readonly KnownBug[] = [
       failure: "Missing expected rejection",
     },
   },
+  {
+    name: "kv-versionstamp-decreases",
+    effect: "A KV write that waited for locks gets a lower versionstamp than the version that it replaces",
+    from: "d497c1f",
+    patches: [{
+      file: "src/kv/apply.ts",
+      text: "const versionstamp = versionstamps[i] as Timestamp;",
+      replacement: "const versionstamp = i === 0 ? txn.startTs : versionstamps[i] as Timestamp;",
+    }],
+    caughtBy: {
+      file: "tests/unit/kv/versionstamp_order_test.ts",
+      filter: "overlapping pairs of keys",
+      failure: "strictly deep-equal",
+    },
+  },
 ];

@@ -17,7 +17,7 @@ export class GrantedLocks {
     if (method !== "KVPessimisticRollback") return;
     const { startVersion, forUpdateTs = 0n, keys } = request as RollbackRequest;
     const locks = this.#byTxn.get(startVersion);
-    for (const key of keys.map((key) => DECODER.decode(key))) {
+    for (const key of keys.map(nameOf)) {
       if ((locks?.get(key) ?? 0n) <= forUpdateTs) locks?.delete(key);
     }
   }
@@ -30,13 +30,18 @@ export class GrantedLocks {
     if (ts === undefined) return;
     const locks = this.#byTxn.get(startVersion) ?? new Map<string, bigint>();
     this.#byTxn.set(startVersion, locks);
-    for (const key of mutations.map(({ key }) => DECODER.decode(key))) {
+    for (const key of mutations.map(({ key }) => nameOf(key))) {
       if ((locks.get(key) ?? 0n) < ts) locks.set(key, ts);
     }
   }
 }
 
 type RollbackRequest = Pick<PessimisticLockBody, "startVersion" | "forUpdateTs"> & { keys: Uint8Array[] };
+
+/** Removes the prefix of API V2, which is "x" and a keyspace ID of three bytes. No workload's key looks like it. */
+function nameOf(key: Uint8Array): string {
+  return DECODER.decode(key[0] === 0x78 && key[1] === 0 && key.length > 4 ? key.subarray(4) : key);
+}
 
 /** Keys need not be valid UTF-8. */
 const DECODER = new TextDecoder();

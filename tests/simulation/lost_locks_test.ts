@@ -26,12 +26,12 @@ async function record(
   { losesLock, plant }: { readonly losesLock: boolean; readonly plant?: (client: Client) => void },
 ): Promise<History> {
   const history = new History();
-  await simulate(1, { hasFaults: false, clients: 1 }, async (sim) => {
+  await simulate(1, { hasFaults: false, clients: 1, cluster: { apiVersion: "v2" } }, async (sim) => {
     const interfere = () => runCall(sim, history, { client: sim.clientOf(0), body: updateAll });
     let isArmed = losesLock;
     const interceptor: Interceptor = async (call, next) => {
       const { mutations } = call.request as PessimisticLockBody;
-      if (isArmed && call.method === "KvPessimisticLock" && mutations.some(({ key }) => utf8Decode(key) === "z")) {
+      if (isArmed && call.method === "KvPessimisticLock" && mutations.some(({ key }) => utf8Decode(key).endsWith("z"))) {
         isArmed = false;
         sim.cluster.losePessimisticLocks("a");
         await interfere();

@@ -39,7 +39,6 @@ export class ExpiryWorkload implements Workload {
 
   async step(client: Client): Promise<void> {
     const sim = this.#sim;
-    if (sim.random.int(4) === 0) await ENTRIES.sweep(client);
     const plans = sample(sim, KEYS, 2).map((key) => {
       return {
         key,
@@ -64,6 +63,11 @@ export class ExpiryWorkload implements Workload {
       }
       return changes;
     }, randomCallOptions(sim));
+    if (sim.random.int(3) === 0) {
+      // Let some index keys become due.
+      await sim.sleep(2_000 * sim.random.next());
+      await ENTRIES.sweep(client);
+    }
     const snapshot = await client.snapshot();
     const found = await ENTRIES.in(snapshot).scan({}).toArray();
     this.#reads.push({ ts: snapshot.ts, entries: new Map(found.map(({ key, value }) => [key, value])) });
