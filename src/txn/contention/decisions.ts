@@ -77,9 +77,9 @@ export interface StallFacts {
  */
 export function skipsStalledKey(facts: StallFacts): boolean {
   const { access, heldMs, slowMs, waitedMs, isConflictKey, hasInvested, canRetry, remainingMs } = facts;
-  if (heldMs < slowMs) return false;
   // A lock does not block reads, and a key that is rarely unlocked rarely changes.
-  if (access === "read") return true;
+  if (access === "read") return heldMs > 0;
+  if (heldMs < slowMs) return false;
   if (canRetry && !hasInvested) return true;
   // A last attempt fails if it is wrong, so it skips only a key whose conflict may have changed the choice.
   const maySkip = canRetry || (isConflictKey && !hasInvested);

@@ -20,11 +20,10 @@ import { type LockedKey, PLAIN_LOCK } from "../pessimistic/pessimistic_request.t
 import { readConflictError } from "../serializable/conflict.ts";
 import type { TransactionData } from "../transaction/data.ts";
 import type { ReadWriteSet } from "./prediction.ts";
+import { LOCK_WAIT_MS } from "./stalled_keys.ts";
 
 /** Equals the TTL of a small prewrite, so that a crash blocks the keys no longer than a prewrite would. */
 export const PRE_LOCK_TTL_MS = 3_000;
-/** The longest wait for one pre-lock, and so for how long a locked key delays the other keys of a retry. */
-export const LOCK_WAIT_MS = 300;
 /** The timeout for locking one batch, so that a silent store cannot block the keys of the others. */
 export const MAX_BATCH_MS = 5_000;
 
@@ -37,7 +36,11 @@ export interface PreLockOptions {
   /** The pre-locks that an earlier call acquired and that are still held. */
   readonly kept: readonly LockedKey[];
   /** A key that is locked before the groups. */
-  readonly stall: { readonly key: Uint8Array; readonly onLocked: (locks: LockedKey[]) => void } | undefined;
+  readonly stall: {
+    readonly key: Uint8Array;
+    readonly waitMs: number;
+    readonly onLocked: (locks: LockedKey[]) => void;
+  } | undefined;
 }
 
 /** Acquires the pre-locks, and moves the read timestamp past them. */
@@ -53,13 +56,14 @@ export async function preLock(data: TransactionData, options: PreLockOptions): P
     returnsValues,
     checksExistence: !returnsValues,
     isFair,
-    waitMs: LOCK_WAIT_MS,
   };
-  const lock = (batch: readonly Uint8Array[]): Promise<LockedKey[]> => {
+  // After a stall, the other keys probably have queues too, and a release would cost another turn.
+  const keyWaitMs = stall === undefined ? LOCK_WAIT_MS : 2 * LOCK_WAIT_MS;
+  const lock = (batch: readonly Uint8Array[], waitMs = keyWaitMs): Promise<LockedKey[]> => {
     const targets = batch.map((key) => ({ key, shouldNotExist: false }));
     const deadline = operation.deadline.within(MAX_BATCH_MS);
     const recentTs = locks.forUpdateTs === 0n ? txn.startTs : undefined;
-    return locks.lock(targets, { ...base, recentTs, isPreLock: true }, operation.fork({ deadline }));
+    return locks.lock(targets, { ...base, waitMs, recentTs, isPreLock: true }, operation.fork({ deadline }));
   };
   const [first = stall?.key] = keys;
   if (options.hasPrivatePrimary && first !== undefined && !locks.hasPreLocks) {
@@ -68,7 +72,7 @@ export async function preLock(data: TransactionData, options: PreLockOptions): P
   }
   const locked = [...kept];
   if (stall !== undefined) {
-    const stalledLocks = await lock([stall.key]);
+    const stalledLocks = await lock([stall.key], stall.waitMs);
     locked.push(...stalledLocks);
     stall.onLocked(stalledLocks);
   }

@@ -40,7 +40,7 @@ import { MAX_BATCH_MS, preLock } from "./pre_locks.ts";
 import { type Prediction, type ReadWriteSet, readWriteSetOf } from "./prediction.ts";
 import { type ReservationOptions, ReservationPlan } from "./reservation_plan.ts";
 import { StallHistory } from "./stall_history.ts";
-import { takeTurn } from "./stalled_keys.ts";
+import { STALL_WAIT_MS, takeTurn } from "./stalled_keys.ts";
 
 type State =
   | { readonly name: Exclude<ReservationState, "permitted" | "locked">; readonly permit?: undefined }
@@ -246,8 +246,9 @@ export class Reservation implements AttemptHooks {
       const [{ permit }, turn, groups] = [this.#state, this.#turn, plan.lockGroups];
       const stall = turn && {
         key: turn.key,
+        waitMs: Math.max(Math.min(STALL_WAIT_MS, kept.length > 0 ? prediction.stalls.keepMs : Infinity), 1),
         onLocked: (locked: LockedKey[]) => {
-          kept = [...kept, ...locked];
+          if (prediction.stalls.stalledKeys.has(turn.key)) kept = [...kept, ...locked];
           prediction.stalls.onLocked();
           stalledKeys.delete(turn.key);
           turn.end?.();
@@ -264,8 +265,8 @@ export class Reservation implements AttemptHooks {
         // The batch's timeout has the kind of its longest backoff, such as `region-unavailable` in a failover.
         const isSlow = TikvError.is(error) && error.retry === "call" && !operation.deadline.isExpired();
         if (!isStalled && !isSlow) throw error;
-        if (isStalled) stalledKeys.add(error.key, error.lockTs);
-        if (!(error instanceof LockWaitTimeoutError && prediction.stalls.keepsKeys)) kept = [];
+        if (isStalled) plan.onStall(error.key, error.lockTs);
+        if (!(error instanceof LockWaitTimeoutError && prediction.stalls.keepMs > 0)) kept = [];
         const keptKeys = kept.length > 0 ? new KeySet(kept.map(({ target }) => target.key)) : undefined;
         // Without a private primary, the first kept key is the primary.
         locks.releasePreLocks({

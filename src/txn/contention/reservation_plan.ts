@@ -5,9 +5,8 @@ import { KeySet } from "../../bytes/key_map.ts";
 import type { ClientContention } from "./client_contention.ts";
 import { chooseLocks, skipsStalledKey } from "./decisions.ts";
 import { type KeyClaim, LEASE_MS } from "./key_queue.ts";
-import { LOCK_WAIT_MS } from "./pre_locks.ts";
 import type { Prediction } from "./prediction.ts";
-import type { Stall } from "./stalled_keys.ts";
+import { LOCK_WAIT_MS, type Stall } from "./stalled_keys.ts";
 
 export interface ReservationOptions {
   readonly contention: ClientContention;
@@ -26,6 +25,7 @@ export class ReservationPlan {
   /** The keys to pre-lock, one group after the other. */
   lockGroups: readonly Uint8Array[][] = [];
   readonly #options: ReservationOptions;
+  #lastStalledKey: Uint8Array | undefined;
 
   constructor(prediction: Prediction, options: ReservationOptions) {
     this.prediction = prediction;
@@ -60,21 +60,33 @@ export class ReservationPlan {
     ]);
   }
 
+  /** Records that a pre-lock of this attempt was not granted in time. The attempt waits for that key next. */
+  onStall(key: Uint8Array, holderTs: bigint): void {
+    this.#options.contention.stalledKeys.add(key, holderTs);
+    this.prediction.stalls.stalledKeys.add(key);
+    this.#lastStalledKey = key;
+  }
+
   /** Returns the first stalled key that the attempt must wait for, and skips those that it need not. */
   nextStall(deadline: Deadline, keptKeys: KeySet | undefined): Stall | undefined {
     const { keys, conflictKeys, calledAt, leaseMs, stalls } = this.prediction;
     const { contention: { stalledKeys }, canRetry, canLock } = this.#options;
     if (!canLock || stalledKeys.isEmpty) return undefined;
+    const writtenKeys = this.claims().flatMap(({ key, isWrite }) => isWrite ? key : []);
     for (
-      const key of this.claims().flatMap(({ key, isWrite }) => isWrite ? key : []).concat(...this.lockGroups)
+      const key of (this.#lastStalledKey ? [this.#lastStalledKey] : []).concat(
+        writtenKeys,
+        ...this.lockGroups,
+      )
     ) {
       const stall = stalledKeys.get(key);
       if (stall === undefined || this.skippedKeys.has(key) || keptKeys?.has(key)) continue;
       const skips = skipsStalledKey({
         access: keys.get(key),
         heldMs: stall.lastSeenAt - stall.firstSeenAt,
-        // The lease exceeds its base by twice the duration of the callback.
-        slowMs: Math.max(LOCK_WAIT_MS, leaseMs - LEASE_MS),
+        // Another retry holds a key while it waits for further ones and runs its callback. The lease exceeds its
+        // base by twice the duration of this callback.
+        slowMs: 3 * LOCK_WAIT_MS + leaseMs - LEASE_MS,
         waitedMs: stall.lastSeenAt - calledAt,
         isConflictKey: conflictKeys.has(key),
         hasInvested: keptKeys !== undefined || stalls.skippedKeys.has(key),

@@ -3,6 +3,14 @@
 import type { Clock } from "../../async/time/clock.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 
+/** The wait for a pre-lock after which its key is stalled. For that long it delays a retry's other keys. */
+export const LOCK_WAIT_MS = 300;
+/**
+ * The wait for a stalled key, after which the attempt checks its holder. It equals TiKV's own limit. Shorter
+ * waits would lose turns on a slow cluster, because a waiter is not in TiKV's queue between its requests.
+ */
+export const STALL_WAIT_MS = 1_000;
+
 /** A key whose pre-lock was not granted in time. */
 export interface Stall {
   readonly key: Uint8Array;

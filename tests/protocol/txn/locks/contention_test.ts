@@ -236,7 +236,7 @@ async function runWithRecordBeforeReadTs(
   const other = await fixture.open();
   const holder = await fixture.run(other.begin({ mode: "pessimistic" }));
   const release = async (): Promise<void> => {
-    await fixture.sleep(400);
+    await fixture.sleep(500);
     const writer = await other.begin({ commit: "2pc", acceptsCommitTs: () => record === "put" });
     writer.put("z", "theirs");
     await writer.commit().catch(() => {});

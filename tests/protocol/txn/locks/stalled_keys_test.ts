@@ -3,7 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CODECS, type Counters } from "../../../../bench/workloads/contention_workloads.ts";
+import { rateOf, runVirtual } from "../../../../bench/workloads/contention_run.ts";
+import { CODECS, type Counters, PLANS, VARIANTS } from "../../../../bench/workloads/contention_workloads.ts";
 import type { Client, TransactionOptions } from "../../../../mod.ts";
 import type { ClientFixture } from "../client_fixture.ts";
 import { openClients, run, slowestDuring, start, times } from "./retry_fixture.ts";
@@ -98,7 +99,7 @@ test("a retry that waits for slow rows does not hold a hot key meanwhile", async
         }
       }),
     ]));
-  assert.ok(slowestMs < 500, `${slowestMs} ms`);
+  assert.ok(slowestMs < 800, `${slowestMs} ms`);
 });
 
 test("retries that have waited for one row do not hold it while another stays locked", async () => {
@@ -115,11 +116,11 @@ test("retries that have waited for one row do not hold it while another stays lo
 
 for (
   const [options, maxMs] of [
-    [{}, 1_000],
-    [{ isolation: "serializable" }, 1_000],
-    [{ mode: "pessimistic" }, 1_000],
-    [{ pessimisticAfter: 1 }, 1_000],
-    [{ maxAttempts: 3 }, 1_000],
+    [{}, 1_500],
+    [{ isolation: "serializable" }, 1_500],
+    [{ mode: "pessimistic" }, 1_500],
+    [{ pessimisticAfter: 1 }, 1_500],
+    [{ maxAttempts: 3 }, 1_500],
     [{ maxAttempts: 2 }, 11_000],
   ] as const satisfies [TransactionOptions, number][]
 ) {
@@ -168,7 +169,7 @@ test("a serializable retry does not wait for each of 60 locked jobs that it only
     const job = await claimFirst(txn, jobs);
     if (++attempts <= 3) await claim();
     return job;
-  }, { isolation: "serializable", timeoutMs: 5_000 }));
+  }, { isolation: "serializable", timeoutMs: 10_000 }));
   assert.equal(claimed, "job/73");
 });
 
@@ -198,6 +199,14 @@ test("a retry stops waiting for a locked row when the key that led to it has cha
     return shard;
   });
   assert.equal((await fixture.run(Promise.all([written, moved])))[0], "shard/1");
+});
+
+test("on a slow cluster, queues that move cause no extra runs and few extra requests", async () => {
+  const load = { callers: 64, clients: 8, calls: 200, regions: 2, seed: 1, requestMs: 80 } as const;
+  const result = await runVirtual((pick) => VARIANTS.default(PLANS.transfer(pick)), load);
+  const { failures, attempts, requests, commits } = result;
+  const figures = JSON.stringify({ failures, attempts, requests, rate: rateOf(result) });
+  assert.ok(failures === 0 && attempts < 2.05 * commits && requests < 13 * commits, figures);
 });
 
 test("a retry's readTs is recent after a wait that ended in a rollback", async () => {
