@@ -327,7 +327,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
     });
     const regionSender = new RegionSender({
       client,
-      admission,
+      admission: settings.admissionControl ? admission : undefined,
       regions,
       stores,
       loader,
@@ -344,8 +344,9 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       regions,
       sender,
       concurrency: settings.regionConcurrency,
-      reserve: ({ leader }, operation, withinMs) =>
-        admission.reserve(leader.store.address, operation, withinMs),
+      reserve: settings.admissionControl
+        ? ({ leader }, operation, withinMs) => admission.reserve(leader.store.address, operation, withinMs)
+        : undefined,
     };
   };
 
@@ -365,7 +366,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       onUse: () => useMode("txn"),
       shared: sharedByKeyspace(),
       pipelining: options.pipelining,
-      starts: admission.starts,
+      starts: settings.admissionControl ? admission.starts : undefined,
     });
     return { layers, routing, pd: txnPd };
   };

@@ -34,7 +34,7 @@ export function createTxnLayers(
     readonly closing: AbortSignal;
     readonly running: InFlightCalls;
     readonly limiter: BurstLimiter;
-    readonly starts: StartGate;
+    readonly starts: StartGate | undefined;
     readonly onUse: () => void;
     readonly shared: SharedSafePoint;
     readonly pipelining: TransactionsDependencies["pipelining"];

@@ -321,6 +321,14 @@ export interface ClientOptions {
    */
   readonly maxInFlightRequests?: number | undefined;
   /**
+   * Whether requests wait in the client while a store has a queue that they could not pass in time. If false,
+   * every request is sent at once, and an overloaded store may complete nothing. `maxPendingCalls` applies
+   * either way.
+   *
+   * @default {true}
+   */
+  readonly admissionControl?: boolean | undefined;
+  /**
    * Maximum pending calls, whatever they wait for; further calls fail with `overloaded`. A
    * `transaction()` that has started counts as five, including the calls inside it. If the limit is above 1,024, the largest group
    * of calls that were started at once, as with `Promise.all()`, does not count.
@@ -702,6 +710,7 @@ export const CLIENT_SCHEMA: schema.Of<CurrentOptions, ConvertedOptions> = schema
   overloadThreshold: schema.number(0).default(200),
   compression: schema.oneOf("none", "gzip").default("none"),
   maxInFlightRequests: schema.integer(1).default(16_384),
+  admissionControl: schema.boolean.default(true),
   maxPendingCalls: schema.integer(1).default(65_536),
   regionConcurrency: schema.integer(1).default(32),
   regionCacheBytes: schema.integer(1).default(defaultMemoryLimit({ standardMib: 64, workersMib: 8 })),
