@@ -3,6 +3,7 @@
 // `connectTxn()` omits them.
 
 import type { Deadline } from "../async/time/deadline.ts";
+import { afterPendingIo } from "../async/time/pending_io.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { runDetached } from "../async/context.ts";
 import { CallLimit } from "../async/operation/call_limit.ts";
@@ -385,6 +386,10 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
     clock: settings.environment.clock,
     running,
     end: async (deadline) => {
+      // The response to a write may be in the socket buffer.
+      if (running.size > 0 && client.stats().some(({ inFlight }) => inFlight > 0)) {
+        await new Promise<void>((resolve) => afterPendingIo(deadline.clock, resolve));
+      }
       // Close from the top down: waiters, background work, then the layers below. PD goes last, because it
       // also closes the client's transport.
       closing.abort();

@@ -38,6 +38,7 @@ const WRITES: Record<string, Write> = {
   "a unary put()": { ...put, options: { maxBatchSize: 0 } },
   "put() over TLS": { ...put, hasTls: true },
   "a unary put() over TLS": { ...put, hasTls: true, options: { maxBatchSize: 0 } },
+  "an intercepted put()": { ...put, options: { interceptors: [(call, next) => next(call)] } },
   "batchPut() to two regions": {
     method: "RawBatchPut",
     run: (client, options) =>
@@ -63,6 +64,13 @@ const ENDINGS: Record<string, Ending> = {
     end: ({ timeoutMs }) => block(timeoutMs),
   },
   "it is aborted": { end: ({ controller }) => controller.abort() },
+  "the event loop is blocked past the timeout of close()": {
+    end: ({ client }) => {
+      void client.close({ timeoutMs: 20 });
+      block(25);
+    },
+  },
+  "the client is closed without a timeout": { end: ({ client }) => void client.close({ timeoutMs: 0 }) },
 };
 
 for (const [name, write] of Object.entries(WRITES)) {

@@ -2,6 +2,7 @@
 
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
+import { onResponseOverdue } from "../../async/time/pending_io.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { nativeSignal } from "../../async/sync/abort.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
@@ -341,7 +342,10 @@ export class StoreClient {
       // Expire slightly later than the request itself, so that its more precise timeout error is reported.
       const { clock, at, signal, startedAt } = options.deadline;
       const graceDeadline = new Deadline(clock, at + GRACE_MS, signal, startedAt);
-      stop = graceDeadline.onExpired("wait for an interceptor", abort);
+      stop = onResponseOverdue(graceDeadline, {
+        action: "wait for an interceptor",
+        isSent: () => command.isWrite,
+      }, abort);
       response.then((value) => {
         cleanup();
         if (value !== undefined) return resolve(value);
