@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+// Runs a scene on the playground in virtual time, and records every call.
+
+import { types } from "node:util";
+import { type Client, connect } from "../../mod.ts";
+import type { Clock } from "../../src/async/time/clock.ts";
+import { kindOf } from "../../src/errors.ts";
+import { ManualClock, MemoryNetwork, Playground, SeededRandom } from "../../src/playground/mod.ts";
+import type { Disturbance, Load, Scene } from "./scene.ts";
+
+export interface Call {
+  readonly load: Load;
+  /** The index of the store that leads its first key. */
+  readonly store: number;
+  readonly startedAt: number;
+  readonly endedAt: number;
+  /** `ok`, the error's kind, or `not native` for an error that is no native `Error` with its own message. */
+  readonly outcome: string;
+}
+
+export interface Run {
+  readonly calls: readonly Call[];
+  /** The results of `isHealthy()`, five times during the main loads. */
+  readonly probes: readonly boolean[];
+}
+
+/** @param isOn false turns admission control off in every client, which gives the oracle */
+export async function runScene(scene: Scene, isOn: boolean): Promise<Run> {
+  const stage = new Stage(scene);
+  return await stage.clock.run(stage.run(isOn), 3_600_000);
+}
+
+class Stage {
+  readonly clock = new ManualClock();
+  readonly #scene: Scene;
+  readonly #calls: Call[] = [];
+  #origin = Infinity;
+  #started = 0;
+
+  constructor(scene: Scene) {
+    this.#scene = scene;
+  }
+
+  async run(isOn: boolean): Promise<Run> {
+    const scene = this.#scene;
+    await using cluster = await this.#startCluster();
+    const clients = await Promise.all(scene.clients.map((hasControl, index) =>
+      connect(cluster, {
+        admissionControl: isOn && hasControl,
+        dataMode: "mixed",
+        environment: { clock: this.#clientClock, random: new SeededRandom(scene.seed + index) },
+      })
+    ));
+    this.#origin = this.clock.now();
+    const probes = Array.from({ length: 5 }, async (_, index) => {
+      await this.#sleepUntil(scene.from + (scene.to - scene.from) * (index + 1) / 5);
+      return await clients[0]?.isHealthy() === true;
+    });
+    await Promise.all([
+      scene.disturbance && this.#disturb(cluster, scene.disturbance),
+      ...scene.loads.map((load, index) => this.#offer(clients[load.client] as Client, load, index)),
+      ...probes,
+    ]);
+    await Promise.all(clients.map((client) => client.close({ timeoutMs: 0 })));
+    return { calls: this.#calls, probes: await Promise.all(probes) };
+  }
+
+  async #startCluster(): Promise<Playground> {
+    const { seed, stores, roundTripMs, jitter, disturbance } = this.#scene;
+    const random = new SeededRandom(seed);
+    let pdAddresses: readonly string[] = [];
+    const network = new MemoryNetwork({ clock: this.clock, random }, {
+      latencyMs: ({ address, direction }) => {
+        const kind = this.#isDisturbed(this.#now) ? disturbance?.kind : undefined;
+        const isSlow = kind === "latency step" || (kind === "slow PD" && pdAddresses.includes(address));
+        const ms = (roundTripMs * (1 + jitter * random.next()) + (isSlow ? disturbance?.delayMs ?? 0 : 0)) /
+          2;
+        return direction === "reply" ? this.#untilUnblocked(ms) : ms;
+      },
+    });
+    const cluster = await Playground.start({ stores: stores.length, seed, clock: this.clock, network });
+    pdAddresses = cluster.pdAddresses;
+    for (let region = 1; region < 2 * stores.length; region++) await cluster.split(`${region}`);
+    for (const [index, { id }] of cluster.stores().entries()) {
+      cluster.setStoreCapacity(id, stores[index]);
+      for (const region of [index, index + stores.length]) {
+        if (!cluster.regionOf(`${region}/`).peers.some(({ storeId }) => storeId === id)) {
+          await cluster.addPeer(`${region}/`, id);
+        }
+        await cluster.transferLeader(`${region}/`, id);
+      }
+    }
+    return cluster;
+  }
+
+  /** Applies the disturbances that are not a matter of latency. They all affect the first store or region. */
+  async #disturb(cluster: Playground, { kind, from, to, delayMs, slowdown }: Disturbance): Promise<void> {
+    const [capacity] = this.#scene.stores;
+    const { id = 0n, address = "" } = cluster.stores()[0] ?? {};
+    const delay = { type: "delay", ms: delayMs } as const;
+    await this.#sleepUntil(from, this.clock);
+    if (kind === "slow writes") cluster.faults.add({ method: ["RawPut", "KvPrewrite", "KvCommit"] }, delay);
+    else if (kind === "slow region") cluster.faults.add({ regionId: cluster.regionOf("0/").id }, delay);
+    else if (kind === "slow scans") cluster.faults.add({ method: "RawScan" }, delay);
+    else if (kind === "stalled PD") cluster.stallTso(to - from);
+    else if (kind === "frozen store") cluster.network.setLink(address, "silent");
+    else if (kind === "election") await cluster.dropLeader("0/");
+    else if (kind === "slow store" && capacity !== undefined) {
+      cluster.setStoreCapacity(id, { ...capacity, serviceMs: capacity.serviceMs * slowdown });
+    }
+    await this.#sleepUntil(to, this.clock);
+    cluster.faults.clear();
+    cluster.network.setLink(address, "up");
+    cluster.setStoreCapacity(id, capacity);
+    if (kind === "election") await cluster.transferLeader("0/", id);
+  }
+
+  async #offer(client: Client, load: Load, index: number): Promise<void> {
+    const { pace, from, to } = load;
+    const pending: Promise<void>[] = [];
+    let turn = index;
+    if ("callers" in pace) {
+      await this.#sleepUntil(from);
+      const loop = async (): Promise<void> => {
+        while (this.#now < to) {
+          const startedAt = this.#now;
+          await this.#call(client, load, turn++);
+          if (this.#now === startedAt) await this.#sleepUntil(startedAt + 1);
+        }
+      };
+      for (let caller = 0; caller < pace.callers; caller++) pending.push(loop());
+    } else {
+      const gapMs = 1_000 / pace.rate;
+      // Identical loads are out of phase. Calls that are due within a tick start together.
+      for (let dueAt = from + gapMs * (index * 0.618 % 1); dueAt < to; dueAt += gapMs) {
+        if (dueAt > this.#now) await this.#sleepUntil(Math.max(dueAt, this.#now + TICK_MS));
+        pending.push(this.#call(client, load, turn++));
+      }
+    }
+    await Promise.all(pending);
+  }
+
+  async #call(client: Client, load: Load, turn: number): Promise<void> {
+    const { length } = this.#scene.stores;
+    const startedAt = this.#now;
+    const id = this.#started++;
+    const region = load.workload === "hot key" ? 0 : turn % (2 * length);
+    const keys = { key: `${region}/${id}`, otherKey: `${(region + length) % (2 * length)}/${id}` };
+    const outcome = await this.#perform(client, load, keys).then(() => "ok", (error) => {
+      return types.isNativeError(error) && Object.hasOwn(error, "message") ? kindOf(error) : "not native";
+    });
+    this.#calls.push({ load, store: region % length, startedAt, endedAt: this.#now, outcome });
+  }
+
+  #perform(
+    client: Client,
+    load: Load,
+    { key, otherKey }: { key: string; otherKey: string },
+  ): Promise<unknown> {
+    const { workload, timeoutMs, priority, callbackMs } = load;
+    const value = ZEROS.subarray(0, load.valueBytes);
+    if (workload === "raw get") return client.raw.get(key, { timeoutMs });
+    if (workload === "raw put") return client.raw.put(key, value, { timeoutMs });
+    if (workload === "raw scan") return client.raw.scan({ prefix: `${key}/` }, { timeoutMs }).toArray();
+    const isPessimistic = workload === "pessimistic" || workload === "hot key";
+    return client.transaction(async (txn) => {
+      if (workload === "hot key") await txn.getForUpdate("0/hot", { timeoutMs });
+      else if (workload === "pessimistic") await txn.getForUpdate(key, { timeoutMs });
+      else if (workload !== "write") await txn.get(key, { timeoutMs });
+      for (let row = 0; workload === "long" && row < 4; row++) await txn.get(`${key}/${row}`, { timeoutMs });
+      if (callbackMs > 0) await this.#sleepUntil(this.#now + callbackMs);
+      if (workload === "read") return;
+      txn.put(workload === "hot key" ? "0/hot" : key, value);
+      if (workload === "pessimistic") txn.put(`${key}/other`, "1");
+      if (workload === "two regions") txn.put(otherKey, "1");
+    }, { timeoutMs, priority, mode: isPessimistic ? "pessimistic" : "optimistic" });
+  }
+
+  get #now(): number {
+    return this.clock.now() - this.#origin;
+  }
+
+  #isDisturbed(at: number): boolean {
+    const { from = 0, to = 0 } = this.#scene.disturbance ?? {};
+    return at >= from && at < to;
+  }
+
+  /** Extends a delay that would end while the clients' event loop is blocked. */
+  #untilUnblocked(ms: number): number {
+    const { disturbance } = this.#scene;
+    const isBlocked = disturbance?.kind === "blocked event loop" && this.#isDisturbed(this.#now + ms);
+    return isBlocked ? disturbance.to - this.#now : ms;
+  }
+
+  readonly #clientClock: Clock = {
+    now: () => this.clock.now(),
+    wallNow: () => this.clock.wallNow(),
+    timer: (ms, callback) => this.clock.timer(this.#untilUnblocked(ms), callback),
+    pauseFor: (work) => this.clock.pauseFor(work),
+  };
+
+  #sleepUntil(at: number, clock: Clock = this.#clientClock): Promise<void> {
+    return new Promise((resolve) => clock.timer(at - this.#now, resolve));
+  }
+}
+
+const TICK_MS = 2;
+const ZEROS = new Uint8Array(100_000);
