@@ -7,7 +7,6 @@ import { afterPendingIo } from "../async/time/pending_io.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { runDetached } from "../async/context.ts";
 import { CallLimit } from "../async/operation/call_limit.ts";
-import { LagMeter } from "../async/time/lag_meter.ts";
 import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Canceler } from "../async/sync/canceler.ts";
 import { BurstLimiter } from "../async/time/time_slice.ts";
@@ -107,12 +106,9 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const { transport, idleDetector, close } = await openTransport(settings, isTls, options.transport);
   const { observe, environment: { clock } } = settings;
   const warn = createOverloadWarning(clock, observe);
-  const lag = new LagMeter(clock);
   const limiter = new BurstLimiter(clock);
   const calls = new CallLimit({
     clock,
-    lag,
-    backlog: limiter,
     maxPendingCalls: settings.maxPendingCalls,
     onRejected: (error) => {
       observe({ type: "call-rejected" });
@@ -121,7 +117,7 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   });
   const running = new InFlightCalls(idleDetector, calls);
   const observer = observe === noopObserver ? undefined : observe;
-  const admission = new Admission({ clock, lag, observer, calls, onRejected: warn });
+  const admission = new Admission({ clock, observer, calls, onRejected: warn });
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);

@@ -10,6 +10,7 @@ import { kindOf, TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { runOperation } from "../observe/lifecycle.ts";
+import { createPdRunner } from "../pd/runner.ts";
 import { shardRange } from "../plan/shard.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
 import type { CallOptions, StoreId } from "../types.ts";
@@ -101,7 +102,8 @@ export async function checkReadiness(
   try {
     checkCallOptions(call);
     const session = layers.anySession();
-    return await runOperation(session, { name: "health", options: call, defaults }, async ({ deadline }) => {
+    const start = { name: "health", options: call, defaults, isExempt: true };
+    return await runOperation(session, start, async ({ deadline }) => {
       const { pd, stores } = await queryPd(layers, deadline);
       return pd.isReachable && await hasMajority(
         stores.map(async ({ address }) => await probeWithin(layers, address, deadline) !== "unreachable"),
@@ -153,12 +155,17 @@ async function queryPd(
   deadline: Deadline,
 ): Promise<{ readonly pd: Health["pd"]; readonly stores: readonly Omit<StoreHealth, "liveness">[] }> {
   const { settings, closing } = layers.anySession();
-  const pd = layers.pd();
+  const { core, meta } = layers.layersFor(layers.guard.mode).pd;
+  // As steps of the health check, these calls are not rejected at `maxPendingCalls`.
+  const run = createPdRunner(core, { isInternal: true });
   const options = {
     timeoutMs: Math.max(1, Math.min(deadline.remainingMs(), settings.pdTimeoutMs)),
     signal: deadline.signal,
   };
-  const [members, stores] = await Promise.allSettled([pd.members(options), pd.stores(options)]);
+  const [members, stores] = await Promise.allSettled([
+    run("pd.members", options, async (call) => (await core.conn.loadMembers(call)).members),
+    run("pd.stores", options, (call) => meta.stores(call)),
+  ]);
   // An abort or a closed client is not a cluster failure.
   if (deadline.isAborted) throw deadline.signal?.reason;
   if (closing.aborted) throw closing.reason;

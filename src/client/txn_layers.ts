@@ -2,7 +2,7 @@
 
 import { Background } from "../async/operation/background.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
-import type { BurstLimiter } from "../async/time/time_slice.ts";
+import { BurstLimiter } from "../async/time/time_slice.ts";
 import type { PdService } from "../pd/service.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
@@ -17,7 +17,7 @@ import { SafePointCache, type SharedSafePoint } from "../txn/snapshot/safe_point
 import { SafeTsCache, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsDependencies } from "../txn/transactions.ts";
 import type { TxnCoreLayers } from "../admin/context.ts";
-import type { StartGate } from "../rpc/admission/start_gate.ts";
+import type { StartQueue } from "../rpc/admission/start_queue.ts";
 import { createRegionSplitter } from "../admin/region_splitter.ts";
 
 /** Queries the stores' safe timestamps. */
@@ -34,7 +34,7 @@ export function createTxnLayers(
     readonly closing: AbortSignal;
     readonly running: InFlightCalls;
     readonly limiter: BurstLimiter;
-    readonly starts: StartGate | undefined;
+    readonly starts: StartQueue | undefined;
     readonly onUse: () => void;
     readonly shared: SharedSafePoint;
     readonly pipelining: TransactionsDependencies["pipelining"];
@@ -71,6 +71,7 @@ export function createTxnLayers(
       running,
       limiter,
       starts,
+      startLimiter: new BurstLimiter(environment.clock),
       onUse,
       oracle: clock,
       background,

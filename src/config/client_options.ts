@@ -329,9 +329,10 @@ export interface ClientOptions {
    */
   readonly admissionControl?: boolean | undefined;
   /**
-   * Maximum pending calls, whatever they wait for; further calls fail with `overloaded`. A
-   * `transaction()` that has started counts as five, including the calls inside it. If the limit is above 1,024, the largest group
-   * of calls that were started at once, as with `Promise.all()`, does not count.
+   * Maximum pending calls, whatever they wait for; further calls fail with `overloaded`. Calls that
+   * wait for an overloaded store give way first. A `transaction()` counts as one, including the calls inside it.
+   * If the limit is above 1,024, the largest group of calls that were started at once, as with `Promise.all()`,
+   * does not count.
    *
    * @default {65536} bounds memory use during an overload or an outage
    */

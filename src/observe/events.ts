@@ -112,7 +112,7 @@ export type ClientEvent =
     readonly rejected: number;
   }
   | {
-    /** A call was rejected with `overloaded` because of `maxPendingCalls` or a saturated event loop. */
+    /** A call was rejected with `overloaded` because of `maxPendingCalls`. */
     readonly type: "call-rejected";
   }
   | {

@@ -3,6 +3,7 @@
 // it in a span, add context to its error, and emit its events.
 
 import { LatencyBreakdown } from "../async/operation/latency_breakdown.ts";
+import type { CallLimit } from "../async/operation/call_limit.ts";
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Operation } from "../async/operation/operation.ts";
@@ -13,7 +14,7 @@ import { Deadline } from "../async/time/deadline.ts";
 import type { BurstLimiter } from "../async/time/time_slice.ts";
 import { checkSignal, checkTimeout } from "../config/checks.ts";
 import type { Settings } from "../config/settings.ts";
-import { type ErrorKind, kindOf, TikvError } from "../errors.ts";
+import { type ErrorKind, kindOf, TikvError, withContext } from "../errors.ts";
 import type { CallOptions } from "../types.ts";
 import { TRACING_CHANNELS } from "./channels.ts";
 import { noopObserver } from "./events.ts";
@@ -25,8 +26,6 @@ export interface CallEnvironment {
   readonly closing?: AbortSignal | undefined;
   readonly running?: InFlightCalls | undefined;
   readonly limiter?: BurstLimiter | undefined;
-  /** Delays a call within its timeout. */
-  readonly gate?: { enter(deadline: Deadline): Promise<void> | undefined } | undefined;
   /** Whether calls belong to work that was already admitted, and so may run while the client drains. */
   readonly isAdmitted?: boolean | undefined;
   /** Whether calls are steps of another call, and so emit no `call` or `slow-call` event. */
@@ -49,148 +48,151 @@ export interface OperationInit {
   readonly defaults: CallOptions;
   /** The scan that the call belongs to. */
   readonly work?: Work | undefined;
+  /** Whether the call runs even at `maxPendingCalls`: a readiness probe, or a later page of a scan. */
+  readonly isExempt?: boolean | undefined;
+  /** Delays the call within its timeout. */
+  readonly gate?: ((deadline: Deadline) => Promise<void> | undefined) | undefined;
+  /**
+   * Set if the call loads a page of a scan, to the reason with which the scan cancels it. A canceled page is not a
+   * failed call. A page may be prefetched, so its error gets the caller's frames only when the scan throws it.
+   */
+  readonly pageCancelReason?: unknown;
 }
 
 export type SpanWrapper = <T>(work: () => Promise<T>) => Promise<T>;
 
-export function runOperation<T>(
+/**
+ * Runs a public call from its admission to its last event.
+ * @param decode converts the result once the call has ended, which saves its caller an async function
+ */
+export function runOperation<T, R = T>(
   client: CallEnvironment,
   start: OperationInit,
   work: (operation: Operation) => Promise<T>,
-): Promise<T> {
+  decode?: (result: T) => R,
+): Promise<R> {
   // Not async, so that `start` does not outlive an `await`: V8 would pretenure the caller's literal.
-  const call = new PublicCall(client, start);
-  const refusal = call.refuse();
-  if (refusal === undefined) return run(client, call, work);
-  call.emit();
-  return refusal;
+  return new PublicCall(client, start).run(work, decode);
 }
 
-async function run<T>(
-  { limiter, gate }: CallEnvironment,
-  call: PublicCall,
-  work: (operation: Operation) => Promise<T>,
-): Promise<T> {
-  try {
-    call.enter();
-    const delay = limiter?.enter();
-    if (delay !== undefined) await delay;
-    const { deadline } = call;
-    const runInSpan = call.span();
-    // Wait before the operation exists, which saves memory for each of many waiting calls.
-    const turn = gate?.enter(deadline);
-    if (runInSpan !== undefined) return await runInSpan(() => runTraced(call, turn, work));
-    if (turn !== undefined) await turn;
-    return await work(call.begin());
-  } catch (error) {
-    const failure = call.fail(error);
-    await call.delayFailure();
-    throw withCallerFrames(failure);
-  } finally {
-    call.leave();
-    call.emit();
-  }
-}
-
-/** Converts the error inside the span, so that the span records the error that the caller receives. */
-async function runTraced<T>(
-  call: PublicCall,
-  turn: Promise<void> | undefined,
-  work: (operation: Operation) => Promise<T>,
-): Promise<T> {
-  try {
-    if (turn !== undefined) await turn;
-    return await work(call.begin());
-  } catch (error) {
-    throw withCallerFrames(call.fail(error));
-  }
-}
-
-/**
- * The lifecycle steps of one call. They are synchronous, so that a caller that is already async, such as a
- * scan's page reader, avoids the cost of a second async function.
- */
-export class PublicCall {
+class PublicCall {
   readonly #client: CallEnvironment;
   readonly #name: string;
   readonly #options: CallOptions | undefined;
   readonly #defaults: CallOptions;
   readonly #work: Work | undefined;
+  readonly #isExempt: boolean;
+  readonly #gate: OperationInit["gate"];
+  readonly #pageCancelReason: unknown;
   /** Undefined unless the call emits events. */
-  readonly #startedAt: number | undefined;
-  #deadline: Deadline | undefined;
+  #startedAt: number | undefined;
   #operation: Operation | undefined;
   /** Present if the call may emit `slow-call`. */
   readonly #times: LatencyBreakdown | undefined;
   #error: ErrorKind | "other" | undefined;
-  #isInFlight = false;
 
-  constructor(client: CallEnvironment, { name, options, defaults, work }: OperationInit) {
+  constructor(client: CallEnvironment, start: OperationInit) {
     this.#client = client;
-    this.#work = work;
-    this.#name = name;
-    this.#options = options;
-    this.#defaults = defaults;
+    this.#name = start.name;
+    this.#options = start.options;
+    this.#defaults = start.defaults;
+    this.#work = start.work;
+    this.#isExempt = start.isExempt === true;
+    this.#gate = start.gate;
+    this.#pageCancelReason = start.pageCancelReason;
     const { observe, slowCallMs, environment } = client.settings;
     if (observe === noopObserver || client.isInternal === true) return;
     this.#startedAt = environment.clock.now();
     if (slowCallMs !== Infinity) this.#times = new LatencyBreakdown(client.times);
   }
 
-  /** Must precede `enter()`; see {@linkcode refuse}. */
-  refuse(): Promise<never> | undefined {
-    const refusal = refuse(this.#client, this.#name);
-    if (refusal !== undefined) this.#error = "overloaded";
-    return refusal;
+  run<T, R>(work: (operation: Operation) => Promise<T>, decode: ((result: T) => R) | undefined): Promise<R> {
+    const { running, isAdmitted, isInternal, work: transaction } = this.#client;
+    try {
+      if (isAdmitted === true) running?.assertInScope();
+      else running?.assertOpen(this.#name);
+    } catch (error) {
+      this.#fail(error);
+      this.#emit();
+      return Promise.reject(withContext(error, { operation: this.#name }));
+    }
+    const limit = transaction === undefined && isInternal !== true ? running?.limit : undefined;
+    const refusal = limit?.enter(this.#name, this.#isExempt);
+    if (limit === undefined || refusal === undefined) return this.#runAdmitted(work, decode, limit);
+    // An overloaded client may refuse ten calls for each that it serves, so this path does not even throw.
+    this.#fail(refusal);
+    this.#emit();
+    return limit.rejections.reject(refusal);
   }
 
-  /** Counts the call as in flight. Throws if the client is closing. */
-  enter(): void {
-    enter(this.#client, this.#name);
-    this.#isInFlight = true;
+  async #runAdmitted<T, R>(
+    work: (operation: Operation) => Promise<T>,
+    decode: ((result: T) => R) | undefined,
+    limit: CallLimit | undefined,
+  ): Promise<R> {
+    const client = this.#client;
+    let result: T;
+    client.running?.enter();
+    try {
+      const delay = client.limiter?.enter();
+      if (delay !== undefined) await delay;
+      const deadline = startTimeout(client, this.#name, this.#options, this.#defaults);
+      // Wait before the operation exists, which saves memory for each of many waiting calls.
+      const turn = this.#gate?.(deadline);
+      const runInSpan = client.spanFor === undefined
+        ? spanFor(client, this.#name)
+        : client.spanFor(this.#name);
+      if (runInSpan !== undefined) result = await runInSpan(() => this.#runTraced(work, deadline, turn));
+      else {
+        if (turn !== undefined) await turn;
+        result = await work(this.#begin(deadline));
+      }
+    } catch (error) {
+      const failure = this.#fail(error);
+      if (this.#error === "overloaded") await client.running?.limit?.rejections.nextTurn();
+      throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
+    } finally {
+      limit?.leave();
+      client.running?.leave();
+      this.#emit();
+    }
+    // Without `decode`, `R` is `T`.
+    return decode === undefined ? result as unknown as R : decode(result);
   }
 
-  /** Begins the timeout on first use; see {@linkcode startTimeout}. */
-  get deadline(): Deadline {
-    return this.#deadline ??= startTimeout(this.#client, this.#name, this.#options, this.#defaults);
+  /** Converts the error inside the span, so that the span records the error that the caller receives. */
+  async #runTraced<T>(
+    work: (operation: Operation) => Promise<T>,
+    deadline: Deadline,
+    turn: Promise<void> | undefined,
+  ): Promise<T> {
+    try {
+      if (turn !== undefined) await turn;
+      return await work(this.#begin(deadline));
+    } catch (error) {
+      const failure = this.#fail(error);
+      throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
+    }
   }
 
-  /** Creates the operation. */
-  begin(): Operation {
+  #begin(deadline: Deadline): Operation {
     const client = this.#client;
     this.#times?.addStep("turn", this.#elapsedMs());
     const times = this.#times ?? client.times;
-    return this.#operation = createOperation(client, this.#name, this.deadline, this.#work, times);
+    return this.#operation = createOperation(client, this.#name, deadline, this.#work, times);
   }
 
-  /** Returns the span wrapper of the call, if it is traced. */
-  span(): SpanWrapper | undefined {
-    const client = this.#client;
-    return client.spanFor === undefined ? spanFor(client, this.#name) : client.spanFor(this.#name);
-  }
-
-  /**
-   * Records the failure and returns the error for the caller. If invoked again, returns its argument
-   * unchanged.
-   */
-  fail(error: unknown): unknown {
+  /** Records the failure and returns the error for the caller. If invoked again, returns its argument. */
+  #fail(error: unknown): unknown {
     if (this.#error !== undefined) return error;
+    if (error !== undefined && error === this.#pageCancelReason) this.#startedAt = undefined;
     const failure = this.#operation === undefined ? error : this.#operation.fail(error);
     this.#error = kindOf(failure);
     return failure;
   }
 
-  /** Must be awaited after `fail()`. */
-  delayFailure(): Promise<void> | undefined {
-    return delayFailure(this.#client, this.#error);
-  }
-
-  leave(): void {
-    if (this.#isInFlight) leave(this.#client, this.#error);
-  }
-
   /** Emits `call`, and `slow-call` if it applies. */
-  emit(): void {
+  #emit(): void {
     if (this.#startedAt === undefined) return;
     const { observe, slowCallMs } = this.#client.settings;
     const operation = this.#name;
@@ -208,52 +210,6 @@ export class PublicCall {
   #elapsedMs(): number {
     return this.#client.settings.environment.clock.now() - (this.#startedAt ?? 0);
   }
-}
-
-/** Must precede the admission of a call. If the client is overloaded, returns the call's result. */
-export function refuse(client: CallEnvironment, name: string): Promise<never> | undefined {
-  const { running } = client;
-  // `enter()` fails these. The limit's timers must not belong to another Worker request, which may end first.
-  if (isNested(client) || !running?.isInScope() || (running.isClosed && !client.isAdmitted)) return undefined;
-  const error = running.limit?.check(name);
-  return error && running.limit?.rejections.reject(error);
-}
-
-/** Delays an `overloaded` error; see `Rejections.nextTurn()`. */
-export function delayFailure(
-  { running }: CallEnvironment,
-  error: ErrorKind | "other" | undefined,
-): Promise<void> | undefined {
-  return error === "overloaded" ? running?.limit?.rejections.nextTurn() : undefined;
-}
-
-/** Counts a call as in flight until `leave()`. Returns a promise if the burst limiter delays it. */
-export function admit(client: CallEnvironment, name: string): Promise<void> | undefined {
-  enter(client, name);
-  return client.limiter?.enter();
-}
-
-function enter(client: CallEnvironment, name: string): void {
-  const { running, isAdmitted } = client;
-  if (isAdmitted === true) running?.assertInScope();
-  else running?.assertOpen(name);
-  if (!isNested(client)) running?.limit?.enter();
-  running?.enter();
-}
-
-/** Ends a call that was admitted, with the kind of its error. */
-export function leave(client: CallEnvironment, error?: ErrorKind | "other"): void {
-  if (!isNested(client)) client.running?.limit?.leave(error);
-  client.running?.leave();
-}
-
-function isNested({ work, isInternal }: CallEnvironment): boolean {
-  return work !== undefined || isInternal === true;
-}
-
-/** Creates an admitted call's operation; see {@linkcode startTimeout}. */
-export function begin(client: CallEnvironment, { name, options, defaults, work }: OperationInit): Operation {
-  return createOperation(client, name, startTimeout(client, name, options, defaults), work, client.times);
 }
 
 /** Throws if the client is closed, the signal aborted or an option invalid. */

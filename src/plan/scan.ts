@@ -13,7 +13,7 @@ import { STALE } from "../region/send.ts";
 import type { Settings } from "../config/settings.ts";
 import type { Entry } from "../types.ts";
 import { anySignal } from "../async/sync/abort.ts";
-import { type OperationInit, PublicCall } from "../observe/lifecycle.ts";
+import { type OperationInit, runOperation } from "../observe/lifecycle.ts";
 import type { Session } from "./dispatch.ts";
 import type { ScanRequest } from "./scan_options.ts";
 import type { PageTiming } from "./scan_result.ts";
@@ -39,13 +39,16 @@ export interface ScanContext {
   readonly pageBytes: number;
   /** Cancels the scan, including the request in flight. */
   readonly signal: AbortSignal | undefined;
-  /** Creates the operation scope for fetching the next page; `signal` cancels it. */
-  readonly nextCall: (signal: AbortSignal | undefined) => PageCall;
+  readonly runPage: PageRunner;
   /** @default {"ahead"} */
   readonly timing?: PageTiming | undefined;
 }
 
-type PageCall = Omit<PublicCall, "deadline">;
+/** Runs the load of one page in an operation; `signal` cancels it. */
+export type PageRunner = <T>(
+  signal: AbortSignal | undefined,
+  load: (operation: Operation) => Promise<T>,
+) => Promise<T>;
 
 /** Sends one request. Fewer entries than `limit` means that the range is exhausted. */
 export type LoadPage<E> = (
@@ -69,8 +72,15 @@ export function createScanContext(
     pageBytes: session.settings.scanPageBytes,
     timing,
     signal: anySignal(defaults.signal, options?.signal),
-    nextCall: (signal) =>
-      new PublicCall(session, { name, options: { timeoutMs }, defaults: { ...defaults, signal }, work }),
+    runPage: (signal, load) =>
+      runOperation(session, {
+        name,
+        options: { timeoutMs },
+        defaults: { ...defaults, signal },
+        work,
+        isExempt: work.isStarted,
+        pageCancelReason: EARLY_CLOSE_REASON,
+      }, load),
   };
 }
 
@@ -80,24 +90,21 @@ export function createNestedScanContext({ routing, settings }: Session, operatio
     regions: routing.regions,
     pageBytes: settings.scanPageBytes,
     signal: undefined,
-    nextCall: () => nestedPageCall(operation),
+    runPage: (_, load) => runNestedPage(operation, load),
     timing: "on-demand",
   };
 }
 
 /** Loads a page within an enclosing operation, which handles tracking, tracing and events. */
-export function nestedPageCall(operation: Operation): PageCall {
-  const noop = (): undefined => {};
-  return {
-    refuse: noop,
-    enter: noop,
-    begin: () => operation,
-    span: noop,
-    fail: (error) => operation.fail(error),
-    delayFailure: noop,
-    leave: noop,
-    emit: noop,
-  };
+export async function runNestedPage<T>(
+  operation: Operation,
+  load: (operation: Operation) => Promise<T>,
+): Promise<T> {
+  try {
+    return await load(operation);
+  } catch (error) {
+    throw operation.fail(error);
+  }
 }
 
 /**
@@ -177,33 +184,16 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   }
 
   async #next(): Promise<IteratorResult<readonly E[], void>> {
-    const { signal, nextCall } = this.#context;
+    const { signal, runPage } = this.#context;
     while (this.#remainingRange !== undefined && !isEmptyRange(this.#remainingRange) && !this.#isClosed) {
       const remainingRange = this.#remainingRange;
       this.#remainingRange = undefined;
-      const call = nextCall(signal);
-      let isClosedEarly = false;
       this.#isReading = true;
       try {
-        // Create the operation before admission, so that an admission error includes the operation's context.
-        const operation = call.begin();
-        const refusal = call.refuse();
-        if (refusal !== undefined) await refusal;
-        call.enter();
-        const runInSpan = call.span();
-        const read = (): Promise<readonly E[]> => this.#read(remainingRange, operation);
-        const entries = await (runInSpan === undefined ? read() : runInSpan(read));
+        const entries = await runPage(signal, (operation) => this.#read(remainingRange, operation));
         if (entries.length > 0) return { done: false, value: entries };
-      } catch (error) {
-        isClosedEarly = error === EARLY_CLOSE_REASON;
-        const failure = call.fail(error);
-        await call.delayFailure();
-        throw failure;
       } finally {
         this.#isReading = false;
-        call.leave();
-        // A prefetch that the consumer canceled is not a failed call.
-        if (!isClosedEarly) call.emit();
       }
     }
     return { done: true, value: undefined };

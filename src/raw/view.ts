@@ -20,7 +20,6 @@ import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";
 import { deleteKeys, putValues, type RawBatchEntry } from "./batch.ts";
-import { refuse } from "../observe/lifecycle.ts";
 import { canGetDirectly, getDirectly } from "./direct_get.ts";
 import { checkLoadOptions, loadEntries, type LoadOptions, type LoadProgress } from "./load.ts";
 import {
@@ -56,7 +55,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   override get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
     return canGetDirectly(this.#scope.session)
-      ? refuse(this.#scope.session, "raw.get") ?? getDirectly(this.#scope, this.#codec, key, options)
+      ? getDirectly(this.#scope, this.#codec, key, options)
       : super.get(key, options);
   }
 

@@ -11,7 +11,7 @@ import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
 import type { Admission } from "../rpc/admission/admission.ts";
-import type { Permit, Slot } from "../rpc/admission/lane.ts";
+import type { AdmissionRequest, Lane, Permit } from "../rpc/admission/lane.ts";
 import { type AttemptRecord, findAttemptRecord } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
@@ -100,7 +100,7 @@ export interface ConsumedUnits extends RequestUnits {
 
 export interface SenderOptions {
   readonly client: Pick<StoreClient, "call" | "closeAddress">;
-  readonly admission?: Pick<Admission, "permit" | "trySkip"> | undefined;
+  readonly admission?: Pick<Admission, "lane"> | undefined;
   readonly regions: Pick<
     RegionCache,
     "insert" | "invalidate" | "noteStaleEpoch" | "updateLeader" | "updateBuckets" | "keepContext"
@@ -152,24 +152,23 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   const body = request.encoded ??= encodeBody(request);
   // A request that processes a whole region takes long without any queue.
   const admission = command.isLong === true ? undefined : options.admission;
-  const { address } = args.peer.store;
-  const isFallback = args.kind === "replica" && (request.isRetry || request.options.route === undefined);
-  const slot = isFallback ? undefined : admission?.trySkip(address, command, operation, now);
-  if (admission === undefined || slot !== undefined) return send(options, args, { now, body, permit: slot });
-  const permit = admission.permit(address, {
+  if (admission === undefined) return send(options, args, { now, body, permit: undefined });
+  const admissionRequest: AdmissionRequest = {
     command,
     operation,
     attemptTimeoutMs: options.settings.attemptTimeoutMs,
+    priority: request.options.context?.priority,
     bytes: body.length,
-    isUrgent: request.options.context?.priority === HIGH_PRIORITY,
-    isFallback,
-  });
-  if (permit.tryAcquire(now)) return sendWithPermit(options, args, { now, body, permit });
+    maxWaitMs: request.isRetry ? undefined : request.options.firstAttemptTimeoutMs,
+  };
+  const lane = admission.lane(args.peer.store.address, admissionRequest);
+  const permit = lane.tryAcquire(admissionRequest, now);
+  if (permit !== undefined) return sendWithPermit(options, args, { now, body, permit });
   request.sentAt = now;
-  return sendAfterWait(options, args, { now, body, permit });
+  return sendAfterWait(options, args, { lane, request: admissionRequest, body });
 }
 
-interface Departure<P extends Slot | undefined> {
+interface Departure<P extends Permit | undefined> {
   readonly now: number;
   readonly body: EncodedMessage;
   readonly permit: P;
@@ -179,15 +178,21 @@ interface Departure<P extends Slot | undefined> {
 async function sendAfterWait<I, O>(
   options: SenderOptions,
   args: RegionAttempt<I, O>,
-  { now: queuedAt, body, permit }: Departure<Permit>,
+  { lane, request, body }: {
+    readonly lane: Lane;
+    readonly request: AdmissionRequest;
+    readonly body: EncodedMessage;
+  },
 ): Promise<O> {
-  const { request, operation } = args;
-  const maxWaitMs = request.isRetry ? undefined : request.options.firstAttemptTimeoutMs;
-  const error = await new Promise<Error | undefined>((resolve) => permit.wait(resolve, maxWaitMs));
+  const { request: { sentAt: queuedAt }, operation } = args;
+  const permit = await lane.wait(request, queuedAt);
   const now = options.settings.environment.clock.now();
   operation.times?.addStep("turn", now - queuedAt);
-  if (error !== undefined) throw error;
-  if (operation.deadline.isExpired()) throw permit.releaseUnsent();
+  if (permit instanceof Error) throw permit;
+  if (operation.deadline.isExpired()) {
+    permit.release();
+    throw lane.error({ request }, "timeout", "the call has ended");
+  }
   return await sendWithPermit(options, args, { now, body, permit });
 }
 
@@ -206,7 +211,6 @@ function sendWithPermit<I, O>(
   }
   if (!permit.isInChannel) {
     // A guard has failed it, or it waits for an interceptor, a check or an identical request.
-    permit.allowParking();
     response.then(() => permit.release(), () => permit.release());
   }
   return response;
@@ -215,7 +219,7 @@ function sendWithPermit<I, O>(
 function send<I, O>(
   options: SenderOptions,
   { region, peer, request, operation, kind = "plain", busyThresholdMs = 0, proxy, span }: RegionAttempt<I, O>,
-  { now, body, permit }: Departure<Slot | undefined>,
+  { now, body, permit }: Departure<Permit | undefined>,
 ): Promise<O> {
   const { command } = request;
   const { clock } = options.settings.environment;

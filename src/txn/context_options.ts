@@ -8,7 +8,8 @@ import { type ContextFields, HIGH_PRIORITY, type ResourceTagger } from "../rpc/c
 /** Request context options of transactions and snapshots. */
 export interface ContextOptions {
   /**
-   * Scheduling priority on the store. `"high"` requests are also sent first and bypass `maxInFlightRequests`.
+   * Scheduling priority on the store. During an overload, it also decides which of this client's calls are sent
+   * first and which are rejected. `"high"` requests bypass `maxInFlightRequests`, but not admission control.
    *
    * @default {"normal"}
    */

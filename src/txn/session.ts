@@ -2,9 +2,10 @@
 
 import type { Background } from "../async/operation/background.ts";
 import type { Operation } from "../async/operation/operation.ts";
+import type { BurstLimiter } from "../async/time/time_slice.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/dispatch.ts";
-import type { StartGate } from "../rpc/admission/start_gate.ts";
+import type { StartQueue } from "../rpc/admission/start_queue.ts";
 import type { Timestamp } from "../types.ts";
 import type { ClientContention } from "./contention/client_contention.ts";
 import type { ContendedKeys } from "./contention/contended_keys.ts";
@@ -31,7 +32,9 @@ export interface TxnSession extends Session {
   /** Runs background tasks, such as committing secondaries. */
   readonly background: Background;
   /** Delays `transaction()` calls during an overload. */
-  readonly starts?: StartGate | undefined;
+  readonly starts?: StartQueue | undefined;
+  /** Paces a burst of `transaction()` calls. */
+  readonly startLimiter?: BurstLimiter | undefined;
   /** Pre-splits regions for large transactions. */
   readonly splitter?: RegionSplitter | undefined;
   /** All stores, for BroadcastTxnStatus. */

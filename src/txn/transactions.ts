@@ -4,6 +4,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { Work } from "../async/operation/work.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import { Instant } from "../async/time/clock.ts";
+import type { Deadline } from "../async/time/deadline.ts";
 import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { CALL_OPTION_NAMES } from "../config/checks.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
@@ -47,16 +48,16 @@ export class Transactions {
   readonly #defaults: CallOptions;
   /** The session for transactions that have already begun. It still accepts calls during a graceful close. */
   readonly #admittedSession: TxnSession;
-  /** The session for `transaction()`, whose bursts are paced by `session.starts`. */
-  readonly #gatedSession: TxnSession;
+  /** The session for `transaction()`. In a burst, the calls of those that have started must not wait behind the rest. */
+  readonly #startSession: TxnSession;
   readonly #contention: ClientContention;
   #defaultSettings: ReturnType<typeof checkTransactionOptions> | undefined;
 
   constructor(dependencies: TransactionsDependencies, defaults: CallOptions) {
     this.#dependencies = dependencies;
     this.#admittedSession = admittedSession(dependencies.session);
-    const { starts: gate } = dependencies.session;
-    this.#gatedSession = { ...dependencies.session, gate, limiter: gate?.limiter };
+    const { session } = dependencies;
+    this.#startSession = { ...session, limiter: session.startLimiter };
     this.#defaults = defaults;
     this.#contention = dependencies.session.contention ??
       new ClientContention(dependencies.session.settings.environment.clock);
@@ -93,9 +94,11 @@ export class Transactions {
       );
     }
     const call = options && { timeoutMs: options.timeoutMs, signal: options.signal };
+    const gate = (deadline: Deadline): Promise<void> | undefined =>
+      session.starts?.enter(deadline, settings.context?.priority);
     return runOperation(
-      this.#gatedSession,
-      { name: "transaction", options: call, defaults: this.#defaults },
+      this.#startSession,
+      { name: "transaction", options: call, defaults: this.#defaults, gate },
       (operation) => this.#runAttempts(body, settings, operation),
     );
   }
@@ -115,12 +118,8 @@ export class Transactions {
       pessimisticAfter,
       closing: session.closing,
       skipsBackoff: (error) => reservation?.next?.queuedError === error,
-      onEnd: () => {
-        session.running?.limit?.countAttempt(-1);
-        reservation?.end();
-      },
+      onEnd: () => reservation?.end(),
       begin: async ({ number, isEscalated }, attemptOperation) => {
-        session.running?.limit?.countAttempt(1);
         const isPessimistic = settings.isPessimistic || isEscalated;
         const canRetry = number < maxAttempts;
         const prediction = reservation?.next;
@@ -144,12 +143,9 @@ export class Transactions {
         const abortOnLockWait = !isPessimistic && canLock && (canRetry || hooks.hasPreLocks);
         const rangeLockRole = hooks.hasPreLocks ? "holds" : canRetry ? "yields" : undefined;
         const attemptSettings: TxnSettings = { ...settings, isPessimistic, abortOnLockWait, rangeLockRole };
-        let core: TransactionCore;
-        try {
-          core = await this.#open(attemptSettings, attemptOperation, hooks);
-        } finally {
-          if (number === 1) session.starts?.onTimestamp();
-        }
+        const core = await this.#open(attemptSettings, attemptOperation, hooks);
+        // A retry has been admitted before, and goes ahead of new calls.
+        if (number > 1) attemptOperation.work.start();
         return {
           ...NO_PRETENURE,
           handle: createTransactionView(core),

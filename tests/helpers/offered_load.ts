@@ -40,6 +40,26 @@ export async function offerLoad(
   return await Promise.all(calls);
 }
 
+/**
+ * Gives a store of 200 requests per second ten seconds of writes, and returns once the client has limited its window
+ * and many of them wait. `done` resolves to their outcomes.
+ */
+export async function congest(
+  { sleep }: Pick<VirtualCluster, "sleep">,
+  client: Client,
+  options: { readonly timeoutMs: number } = { timeoutMs: 60_000 },
+): Promise<{ readonly done: Promise<string[]> }> {
+  await client.raw.put("a/first", "value");
+  const done = Promise.all(
+    Array.from(
+      { length: 2_000 },
+      (_, index) => client.raw.put(`a/${index}`, "value", options).then(() => "ok", kindOf),
+    ),
+  );
+  await sleep(3_000);
+  return { done };
+}
+
 /** Successful calls per second that ended between two times, in seconds. */
 export function goodput(records: readonly CallRecord[], from: number, to: number): number {
   const isCounted = ({ outcome, endedAt }: CallRecord): boolean =>

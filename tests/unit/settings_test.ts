@@ -29,6 +29,7 @@ test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG
     overloadThreshold: 200,
     compression: "none",
     maxInFlightRequests: 16_384,
+    admissionControl: true,
     maxPendingCalls: 65_536,
     regionConcurrency: 32,
     regionCacheBytes: 67_108_864,

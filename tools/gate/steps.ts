@@ -248,6 +248,7 @@ export const ALL_STEPS: readonly Step[] = [
   command("documentation", ["task", "docs"]),
   command("site", ["task", "site"], { needs: [INSTALLED] }),
   ...once("simulator", { files: SIMULATOR }),
+  ...once("admission contract", { files: testFiles("admission") }),
   ...everywhere("buffer ownership", { files: OWNERSHIP }),
   // In a process of its own: garbage of other tests would distort the heap sizes.
   ...everywhere("memory", { files: MEMORY }),

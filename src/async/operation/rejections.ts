@@ -11,7 +11,6 @@ export class Rejections {
   readonly #clock: Clock;
   #nextTurn: Promise<void> | undefined;
   #count = 0;
-  #template: TikvError | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -34,25 +33,27 @@ export class Rejections {
   }
 
   createError(message: string, context: ErrorContext): TikvError {
-    if (this.takeStackTrace()) {
-      const error = new TikvError("overloaded", message, { context });
-      markForCallerFrames(error);
-      return error;
-    }
-    const template = this.#template ??= new TikvError("overloaded", "The client is overloaded");
-    const { name, kind, retry } = template;
-    const error = Object.create(template);
-    error.message = message;
-    error.name = name;
-    error.kind = kind;
-    error.retry = retry;
-    error.context = context;
+    const create = (): TikvError => new TikvError("overloaded", message, { context });
+    if (!this.takeStackTrace()) return withoutStackTrace(create);
+    const error = create();
+    markForCallerFrames(error);
     return error;
   }
 
   /** Returns a promise that rejects in the next turn. */
   reject(error: TikvError): Promise<never> {
     return new Promise((_, reject) => void this.nextTurn().then(() => reject(error)));
+  }
+}
+
+/** Creates an error whose stack has no frames. `Reflect.set()` does not throw if `Error` is frozen. */
+export function withoutStackTrace<E extends Error>(create: () => E): E {
+  const limit: unknown = Reflect.get(Error, "stackTraceLimit");
+  Reflect.set(Error, "stackTraceLimit", 0);
+  try {
+    return create();
+  } finally {
+    Reflect.set(Error, "stackTraceLimit", limit);
   }
 }
 

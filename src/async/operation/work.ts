@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Deadline } from "../time/deadline.ts";
+
 /** A request that waits for admission to a store. */
 export interface WaitingRequest {
   /** Called when another request of the same work is sent. */
@@ -13,12 +15,13 @@ export interface WaitingRequest {
 export class Work {
   readonly isTransaction: boolean;
   /** The deadline of the enclosing `client.transaction()`, which its calls do not inherit. */
-  readonly deadlineAt: number;
-  /** The timeout that `deadlineAt` was derived from. */
-  readonly timeoutMs: number;
+  readonly deadline: Pick<Deadline, "at" | "startedAt"> | undefined;
   isStarted = false;
   /** Whether it has requested pessimistic locks, so that others may be waiting for its commit. */
   hasLocks = false;
+  /** How often a transaction has sent requests after waiting for earlier ones, and when it last did. */
+  roundTrips = 0;
+  sentAt = -Infinity;
   /** While it holds a reservation, its requests are sent without waiting. */
   reservations = 0;
   /** The writes that were sent and then cancelled or timed out, and whose responses have not arrived. */
@@ -28,10 +31,9 @@ export class Work {
   #waiting: WaitingRequest[] | undefined;
 
   /** @param transaction the deadline of a transaction; `Infinity` if the caller commits it */
-  constructor(transaction?: { readonly at: number; readonly startedAt: number }) {
+  constructor(transaction?: Pick<Deadline, "at" | "startedAt">) {
     this.isTransaction = transaction !== undefined;
-    this.deadlineAt = transaction?.at ?? Infinity;
-    this.timeoutMs = this.deadlineAt - (transaction?.startedAt ?? 0);
+    this.deadline = transaction;
   }
 
   /** Registers a request that waits before the work has started. */

@@ -29,6 +29,11 @@ export class DeadlineHeap<Entry extends HeapEntry> {
     return this.#nodes[0]?.at ?? Infinity;
   }
 
+  /** The entry with the earliest deadline. */
+  get first(): Entry | undefined {
+    return this.#nodes[0]?.entry;
+  }
+
   /** Adds an entry, or moves it to another deadline. */
   add(entry: Entry, at: number): void {
     this.remove(entry);

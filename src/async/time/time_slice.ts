@@ -87,12 +87,6 @@ function containsBytes(item: unknown): boolean {
   return ArrayBuffer.isView(item) || ArrayBuffer.isView(key) || ArrayBuffer.isView(value);
 }
 
-export interface BurstOptions {
-  readonly perTurn?: number;
-  /** Whether it holds one burst at a time, and lets the calls that arrive meanwhile pass. */
-  readonly isExclusive?: boolean;
-}
-
 /**
  * Admission control for bursts. Sequential calls pass immediately; in a large burst, the excess is admitted
  * in later event loop turns, in FIFO order. Otherwise, starting ten thousand calls would block all I/O,
@@ -100,38 +94,25 @@ export interface BurstOptions {
  */
 export class BurstLimiter {
   readonly #clock: Clock;
-  readonly #perTurn: number;
-  readonly #isExclusive: boolean;
   readonly #waiters: (() => void)[] = [];
   /** Calls since the last microtask checkpoint. */
   #burstSize = 0;
-  #isBypassed = false;
 
-  constructor(clock: Clock, { perTurn = MAX_ADMITTED_PER_TICK, isExclusive = false }: BurstOptions = {}) {
+  constructor(clock: Clock) {
     this.#clock = clock;
-    this.#perTurn = perTurn;
-    this.#isExclusive = isExclusive;
-  }
-
-  /** The number of waiting calls. */
-  get length(): number {
-    return this.#waiters.length;
   }
 
   /** Returns a promise only if the caller must wait. */
   enter(): Promise<void> | undefined {
     if (this.#clock.turn === undefined) return undefined;
-    if (this.#burstSize++ === 0) {
-      microtask(() => this.#burstSize = 0);
-      this.#isBypassed = this.#isExclusive && this.#waiters.length > 0;
-    }
-    if (this.#isBypassed || (this.#burstSize <= MAX_BURST && this.#waiters.length === 0)) return undefined;
+    if (this.#burstSize++ === 0) microtask(() => this.#burstSize = 0);
+    if (this.#burstSize <= MAX_BURST && this.#waiters.length === 0) return undefined;
     if (this.#waiters.length === 0) this.#clock.turn(this.#admit);
     return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
   readonly #admit = (): void => {
-    for (const resolve of this.#waiters.splice(0, this.#perTurn)) resolve();
+    for (const resolve of this.#waiters.splice(0, MAX_ADMITTED_PER_TICK)) resolve();
     if (this.#waiters.length > 0) this.#clock.turn?.(this.#admit);
   };
 }

@@ -42,7 +42,7 @@ export function admissionMetrics(createInstrument: InstrumentFactory): (event: C
   const rejectedCalls = createInstrument({
     kind: "counter",
     name: "admission_rejected_calls_total",
-    help: "Calls rejected because of maxPendingCalls or a saturated event loop.",
+    help: "Calls rejected because of maxPendingCalls.",
     labels: [],
     otel: "tikv.client.calls.rejected",
     unit: "{call}",

@@ -1,87 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
-// Admission control. Every request to a region passes through it, including retries and background cleanup, so
-// none of them can add to a store's queue beyond the window. The excess waits in the client, where it has no
-// effect yet, and fails with `overloaded` if it cannot be sent in time.
-//
-// Each store has three independent lanes (`lane.ts`), each with a congestion window (`window.ts`) and a queue
-// (`queue.ts`). Writes share a lane with the reads of transactions, so that no more transactions start than can
-// commit. Other reads have their own, and continue when the store's writes stall. So do replica reads that are
-// retries: a follower waits for the leader's ReadIndex, and a frozen leader must not close the other stores' windows.
-//
-// When no store has room, transactions wait before they start (`start_gate.ts`). `async/operation/call_limit.ts`
-// bounds the memory and CPU time of the calls that wait.
-//
-// Invariants:
-// - A place in the window is held by one request, never by a call or a callback, so nested calls cannot deadlock.
-// - A place that may be held by something other than the store's load (a lock wait, an interceptor, a
-//   reservation) expires.
-// - A request that fails in the queue was not sent: its error has `isMaybeExecuted` false.
-// - A lane that has seen no congestion delays nothing but a very large burst.
+// Admission control. Every request to a region passes through it, including retries and background cleanup. While
+// a store has more requests than it can serve in time, the excess waits in the client, where it has no effect
+// yet. `docs/contributing/admission.md` describes the design.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
-import { Lane, type LaneDeps, Permit, type Slot } from "./lane.ts";
-import { StartGate } from "./start_gate.ts";
-
-export interface AdmissionRequest {
-  readonly command: Descriptor<unknown, unknown>;
-  readonly operation: Operation;
-  readonly attemptTimeoutMs: number;
-  readonly bytes: number;
-  readonly isUrgent: boolean;
-  /** Whether it is a replica read after another replica has failed. */
-  readonly isFallback?: boolean;
-}
-
-type Lanes = Readonly<Record<"reads" | "writes" | "fallbacks", Lane>>;
+import { type AdmissionRequest, Lane, type LaneDeps } from "./lane.ts";
+import type { QueueDeps } from "./queue.ts";
+import { StartQueue } from "./start_queue.ts";
 
 export class Admission {
-  readonly starts: StartGate;
+  readonly starts: StartQueue;
   /** The stores that the client knows of, including those that it has sent nothing. */
   knownStores: { readonly size: number } | undefined;
   readonly #deps: LaneDeps;
-  readonly #stores = new Map<string, Lanes>();
+  readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
-  constructor(deps: Omit<LaneDeps, "onDispatch">) {
-    this.starts = new StartGate({ ...deps, storesHaveRoom: this.#storesHaveRoom.bind(this) });
-    this.#deps = { ...deps, onDispatch: () => this.starts.wake() };
+  constructor(deps: QueueDeps) {
+    this.starts = new StartQueue({ ...deps, isEveryStoreShedding: () => this.#isEveryStoreShedding() });
+    this.#deps = {
+      ...deps,
+      onProgress: (isStart) => this.starts.onProgress(isStart),
+      waitingStarts: ({ labels }) =>
+        labels.lane === "writes" ? this.starts.queue.length / this.#stores.size : 0,
+    };
   }
 
-  /** Returns a slot if the request can be sent now and needs no permit; see `Lane.unmeasuredSlot()`. */
-  trySkip(
-    address: string,
-    command: Descriptor<unknown, unknown>,
-    operation: Operation,
-    now: number,
-  ): Slot | undefined {
-    const { existingWork: work } = operation;
-    const isTransaction = work?.isTransaction === true;
-    // The outcome of a transaction depends on what becomes of each of its writes.
-    if (isTransaction && command.isWrite) return undefined;
-    const lanes = this.#stores.get(address);
-    const slot = (isTransaction || command.isWrite ? lanes?.writes : lanes?.reads)?.unmeasuredSlot(
-      command.isWrite,
-      now,
-    );
-    if (slot !== undefined) work?.start();
-    return slot;
-  }
-
-  /** Creates the permit of a request, which must then be acquired or awaited. */
-  permit(
-    address: string,
-    { command, operation, attemptTimeoutMs, bytes, isUrgent, isFallback }: AdmissionRequest,
-  ): Permit {
-    const { work, deadline } = operation;
-    const { reads, writes, fallbacks } = this.#stores.get(address) ?? this.#open(address);
-    const timeoutMs = Math.min(
-      deadline.at - deadline.startedAt,
-      work.timeoutMs,
-      attemptTimeoutMs * ATTEMPTS_PER_CALL,
-    );
-    const lane = isFallback ? fallbacks : command.isWrite || work.isTransaction ? writes : reads;
-    return new Permit(lane, { command, work, deadline, timeoutMs, bytes, isUrgent });
+  /**
+   * Returns the lane of a request. The reads of transactions share one with the writes, so that no more
+   * transactions start than can commit. Other reads have their own, and continue when the store's writes stall.
+   */
+  lane(address: string, { command, operation }: AdmissionRequest): Lane {
+    const { reads, writes } = this.#stores.get(address) ?? this.#open(address);
+    return command.isWrite || operation.existingWork?.isTransaction === true ? writes : reads;
   }
 
   /**
@@ -91,61 +42,55 @@ export class Admission {
   async reserve(address: string, operation: Operation, withinMs: number): Promise<() => void> {
     const { work, deadline } = operation;
     deadline.throwIfExpired("wait for the store");
-    const request = { command: COMMANDS.KvPrewrite, operation, bytes: 0, isUrgent: false };
-    const permit = this.permit(address, { ...request, attemptTimeoutMs: withinMs / ATTEMPTS_PER_CALL });
-    if (!permit.tryAcquire(deadline.clock.now())) {
-      const error = await new Promise<Error | undefined>((resolve) => permit.wait(resolve));
-      if (deadline.isAborted) {
-        permit.release();
-        throw deadline.signal?.reason;
-      }
-      // If the store is silent, the commit's own requests find the new leader.
-      if (error !== undefined && "kind" in error && error.kind === "overloaded") throw error;
+    const request = {
+      command: COMMANDS.KvPrewrite,
+      operation,
+      attemptTimeoutMs: withinMs,
+      priority: 0,
+      bytes: 0,
+    };
+    const lane = this.lane(address, request);
+    const now = deadline.clock.now();
+    const result = lane.tryAcquire(request, now) ?? await lane.wait(request, now);
+    const permit = result instanceof Error ? undefined : result;
+    if (deadline.isAborted) {
+      permit?.release();
+      throw deadline.signal?.reason;
     }
-    permit.allowParking();
+    // If the store is silent, the commit's own requests find the new leader.
+    if (result instanceof Error && result.kind === "overloaded") throw result;
     work.reservations++;
     let isHeld = true;
     return () => {
       if (isHeld) work.reservations--;
       isHeld = false;
-      permit.release();
+      permit?.release();
     };
   }
 
   /** Drops what was learned about an idle store. */
   forget(address: string): void {
     const lanes = this.#stores.get(address);
-    if (Object.values<Lane>(lanes ?? {}).every(({ isIdle }) => isIdle)) this.#stores.delete(address);
+    if (lanes?.reads.isIdle && lanes.writes.isIdle) this.#stores.delete(address);
   }
 
-  /** Fails the waiting requests. */
+  /** Fails the waiting transactions and requests. */
   close(): void {
-    for (const lanes of this.#stores.values()) {
-      for (const lane of Object.values(lanes)) lane.failAll("closed", "the client is closed");
-    }
-    this.starts.failAll("closed", "the client is closed");
-    this.#deps.lag.stop();
+    const lanes = [...this.#stores.values()].flatMap(({ reads, writes }) => [reads, writes]);
+    for (const { queue } of [this.starts, ...lanes]) queue.failAll("closed", "the client is closed");
   }
 
-  #storesHaveRoom(count: number, startMs: number): boolean {
-    let room = 0;
-    for (const { writes } of this.#stores.values()) {
-      room += writes.roomForTransactions(startMs);
-      if (room > count) return true;
-    }
-    return this.#stores.size < Math.max(1, this.knownStores?.size ?? 0);
+  #isEveryStoreShedding(): boolean {
+    for (const { writes } of this.#stores.values()) if (!writes.isShedding) return false;
+    return this.#stores.size >= Math.max(1, this.knownStores?.size ?? 0);
   }
 
-  #open(address: string): Lanes {
+  #open(address: string): { readonly reads: Lane; readonly writes: Lane } {
     const lanes = {
-      reads: new Lane(address, "reads", this.#deps),
-      writes: new Lane(address, "writes", this.#deps),
-      fallbacks: new Lane(address, "reads", this.#deps),
+      reads: new Lane({ address, lane: "reads" }, this.#deps),
+      writes: new Lane({ address, lane: "writes" }, this.#deps),
     };
     this.#stores.set(address, lanes);
     return lanes;
   }
 }
-
-/** However long its timeout, a call has no use for a latency near that of one attempt. */
-const ATTEMPTS_PER_CALL = 2.5;

@@ -1,400 +1,263 @@
 // SPDX-License-Identifier: Apache-2.0
+// The requests to one store that share a window and a queue.
 
-import type { WaitingRequest, Work } from "../../async/operation/work.ts";
-import type { Deadline } from "../../async/time/deadline.ts";
-import { DeadlineHeap } from "../../async/time/deadline_heap.ts";
+import type { Operation } from "../../async/operation/operation.ts";
+import { withoutStackTrace } from "../../async/operation/rejections.ts";
+import type { Work } from "../../async/operation/work.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
-import { Gate, type GateDeps, Waiter } from "./gate.ts";
-import { WaiterList } from "./queue.ts";
-import { CongestionWindow, type Sample, toleratedDelayMs } from "./window.ts";
+import { Estimator, type Flow, type Sample } from "./estimator.ts";
+import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
+import { Window } from "./window.ts";
 
-export interface LaneDeps extends GateDeps {
-  /** Called when the queue may have become shorter. */
-  readonly onDispatch: () => void;
+export interface LaneDeps extends QueueDeps {
+  /** Called after a waiting request has passed or failed. `isStart` if a transaction has sent its first. */
+  readonly onProgress: (isStart: boolean) => void;
+  /** The lane's share of the transactions that wait to start. */
+  readonly waitingStarts: (lane: Lane) => number;
 }
 
-export interface PermitRequest {
+export interface AdmissionRequest {
   readonly command: Descriptor<unknown, unknown>;
-  readonly work: Work;
-  readonly deadline: Deadline;
-  /** The time that the call can spend on requests. */
-  readonly timeoutMs: number;
-  /** The size of the request. */
+  readonly operation: Operation;
+  readonly attemptTimeoutMs: number;
+  /** The `CommandPri` of TiKV's request context. */
+  readonly priority: number | undefined;
   readonly bytes: number;
-  /** Whether it has the high priority of TiKV's request context. */
-  readonly isUrgent: boolean;
+  /** After this time in the queue, the error is a `timeout`, on which the caller tries another replica. */
+  readonly maxWaitMs?: number | undefined;
 }
 
-/** A request's place in the window, as the channel sees it. */
-export interface Slot {
-  readonly isWrite: boolean;
-  readonly work: Work | undefined;
-  /** Called when the channel takes the request. It then calls `settle()` once. */
-  enterChannel(): void;
-  settle(isError: boolean, outcome: unknown, responseBytes: number): void;
-}
-
-/** One request's place in a lane: first in the queue, if the window is full, and then in the window. */
-export class Permit extends Waiter implements Slot, Sample, WaitingRequest {
+/** A request's place in the window. */
+export class Permit implements Sample {
   readonly command: Descriptor<unknown, unknown>;
-  readonly isWrite: boolean;
-  readonly isUrgent: boolean;
-  /** A `parked` request presumably waits for a lock or an interceptor, and no longer counts as in flight. */
-  state: "unsent" | "sent" | "parked" | "done" = "unsent";
+  readonly work: Work | undefined;
+  readonly flow: Flow;
+  readonly sequence: number;
+  readonly inFlightAtSend: number;
+  readonly sentAt: number;
+  /** When its call times out. */
+  readonly expiresAt: number;
   /** Whether the channel has the request, and will call `settle()`. */
   isInChannel = false;
-  sentAt = 0;
-  lagAtSendMs = 0;
-  completedAtSend = 0;
-  inFlight = 0;
-  latencyMs = 0;
-  outcome: Sample["outcome"] = "served";
-  readonly #lane: Lane;
+  #lane: Lane | undefined;
 
-  constructor(lane: Lane, request: PermitRequest) {
-    super(lane, request);
-    const { command, work, bytes, isUrgent } = request;
+  constructor(lane: Lane, { command, operation, priority }: AdmissionRequest, now: number) {
+    const { estimator } = lane;
     this.#lane = lane;
     this.command = command;
-    this.bytes = bytes;
-    this.isUrgent = isUrgent;
-    this.isWrite = command.isWrite;
-    this.isFinishing = isUrgent || command.cost.endsLocks || (command.cost.writesData && work.hasLocks);
+    this.work = operation.existingWork;
+    this.flow = estimator.flow(flowIndexOf(command, priority));
+    this.sequence = estimator.onSent(this.flow);
+    this.inFlightAtSend = estimator.inFlight;
+    this.sentAt = now;
+    this.expiresAt = Math.min(operation.deadline.at, this.work?.deadline?.at ?? Infinity);
   }
 
-  enterChannel(): void {
-    this.isInChannel = true;
-  }
-
-  onWorkStarted(): void {
-    this.#lane.promote(this);
-  }
-
-  /** Takes a place in the window and returns true, if the request need not wait. */
-  tryAcquire(now: number): boolean {
-    return this.#lane.tryAcquire(this, now);
-  }
-
-  /**
-   * Calls `onTurn` once: with an error, or without one when the request has a place in the window.
-   * @param maxWaitMs after this time the error is a `timeout`, on which the caller tries another replica
-   */
-  wait(onTurn: (error?: TikvError) => void, maxWaitMs: number = Infinity): void {
-    this.onTurn = onTurn;
-    this.#lane.enqueue(this, maxWaitMs);
-  }
-
-  /** Lets the place expire, because something other than the store's load may hold it for long. */
-  allowParking(): void {
-    this.#lane.allowParking(this);
-  }
-
-  /** Frees the place, and adapts the window to the response or error. Idempotent. */
-  settle(isError: boolean, outcome: unknown, responseBytes = 0): void {
-    if (this.state === "done") return;
-    this.bytes += responseBytes;
-    this.#lane.settle(this, isError, outcome);
+  /** Frees the place, and learns from the response or error. Idempotent. */
+  settle(isError: boolean, outcome: unknown): void {
+    const lane = this.#lane;
+    this.#lane = undefined;
+    lane?.settle(this, isError, outcome);
   }
 
   /** Frees the place of a request that was not sent. Idempotent. */
   release(): void {
     this.settle(true, undefined);
   }
+}
 
-  /** Frees the place of a request whose call has ended since its turn came, and returns its error. */
-  releaseUnsent(): RpcError {
-    this.release();
-    return this.#lane.error(this, "timeout", "the call ended before it was sent");
+class WaitingRequest extends Waiter {
+  readonly request: AdmissionRequest;
+  permit: Permit | undefined;
+
+  constructor(request: AdmissionRequest) {
+    const { command, operation: { deadline, work }, priority, bytes } = request;
+    const { at: expiresAt, startedAt } = work.deadline !== undefined && work.deadline.at < deadline.at
+      ? work.deadline
+      : deadline;
+    const rank = command.cost.endsLocks || (command.cost.writesData && work.hasLocks)
+      ? RANKS.endsLocks
+      : rankOf(priority);
+    super({ rank, startedAt, expiresAt, signal: deadline.token, bytes });
+    this.request = request;
+    this.isStarted = work.isStarted;
   }
 }
 
-/** A congestion window, and the queue of the requests that wait for it. */
-export class Lane extends Gate<Permit> {
-  readonly #address: string;
+export class Lane implements Outlet<WaitingRequest> {
+  readonly labels: Pick<EventOf<"admission">, "address" | "lane">;
+  readonly estimator: Estimator = new Estimator();
+  readonly window: Window = new Window(this.estimator);
+  readonly queue: AdmissionQueue<WaitingRequest>;
   readonly #deps: LaneDeps;
-  readonly #window = new CongestionWindow();
-  /** Requests in flight by the time at which they are parked. */
-  readonly #parkings = new DeadlineHeap<Permit>();
-  /** The requests in flight that cannot be parked, oldest first. */
-  readonly #sent = new WaiterList<Permit>();
-  #sentAt = -Infinity;
-  readonly #readSlot = this.#createSlot(false);
-  readonly #writeSlot = this.#createSlot(true);
-  #unmeasured = 0;
-  #inFlight = 0;
-  #writesInFlight = 0;
-  /** Requests allowed in flight beyond the `UNPROVEN_` limits, earned by responses. */
-  #proven = 0;
-  #isKeepingUp = false;
-  #completed = 0;
-  /** The moving average and mean deviation of the time until a response is processed, as in TCP (RFC 6298). */
-  #latencyMs = 0;
-  #deviationMs = 0;
-  /** The recent maximum of that time. */
-  #peakMs = 0;
-  #respondedAt = -Infinity;
+  /** The round trips that most transactions need at most. */
+  #roundTrips = 1;
+  /** The pending requests that can wait for a lock in the store. */
+  #lockRequests = 0;
 
-  constructor(address: string, lane: EventOf<"admission">["lane"], deps: LaneDeps) {
-    super(deps, { address, lane }, MAX_BACKLOG[lane]);
-    this.#address = address;
+  constructor(labels: Lane["labels"], deps: LaneDeps) {
+    this.labels = labels;
     this.#deps = deps;
+    this.queue = new AdmissionQueue<WaitingRequest>(this, deps);
   }
 
-  override get isIdle(): boolean {
-    return this.#inFlight + this.queue.length === 0;
+  get isIdle(): boolean {
+    return this.estimator.inFlight + this.queue.length === 0;
   }
 
-  /** How many more transactions should start, which take `startMs` to arrive: enough to refill the window. */
-  roomForTransactions(startMs: number): number {
-    const { size } = this.#window;
-    if (size === Infinity && this.queue.length === 0) return Infinity;
-    // A small window drains slowly, and a second queue would delay new calls after the overload has ended.
-    const free = this.queue.length === 0 ? Math.max(0, size - this.#inFlight) : 0;
-    const room = size < SMALL_WINDOW ? SMALL_WINDOW_ROOM : free + Math.min(size, MAX_ROOM);
-    const servedMeanwhile = this.#inFlight * startMs /
-      Math.max(this.#latencyMs, startMs / MAX_WINDOWS_AHEAD, 1);
-    return Math.max(0, room + servedMeanwhile - this.queue.newTransactions);
+  /** Whether the store serves all that it can, and the requests that wait will not all be sent in time. */
+  get isShedding(): boolean {
+    return this.window.state === "limited" && this.queue.length > 0 && this.queue.isShedding;
   }
 
-  protected get windowSize(): number {
-    return this.#window.size;
+  /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
+  tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
+    const { window, window: { state }, queue } = this;
+    const { command, operation, attemptTimeoutMs, priority } = request;
+    const timeoutMs = this.#timeoutPerRoundTripMs(request);
+    const share = rankOf(priority) === RANKS.high ? HIGH_SHARE : command.isWrite ? WRITE_SHARE : 1;
+    window.onRequest(Math.min(timeoutMs, attemptTimeoutMs) * share, queue.length, now);
+    if (state !== window.state && state !== "rising" && window.state === "open") queue.report(now);
+    const hasRoom = queue.length === 0 && window.nextSendAt(now, timeoutMs) <= now;
+    return hasRoom || (operation.existingWork?.reservations ?? 0) > 0 ? this.#admit(request, now) : undefined;
   }
 
-  protected get latencyMs(): number {
-    return this.#latencyMs;
-  }
-
-  /**
-   * Returns a shared slot if the request need only be counted. While many requests are in flight to a store that
-   * is not congested, a sample of them is measured: a `Permit` for each would add a quarter to a small read.
-   */
-  unmeasuredSlot(isWrite: boolean, now: number): Slot | undefined {
-    // At the first sign of a queue, every request is checked.
-    if (now - (this.#sent.first?.sentAt ?? now) > MAX_SAMPLED_LATENCY_MS) return undefined;
-    if (this.#inFlight < MIN_SAMPLED_REQUESTS || this.#window.size !== Infinity) return undefined;
-    if (this.queue.length > 0 || ++this.#unmeasured === SAMPLING_INTERVAL) {
-      return void (this.#unmeasured = 0);
-    }
-    return isWrite ? this.#writeSlot : this.#readSlot;
-  }
-
-  tryAcquire(permit: Permit, now: number): boolean {
-    if (permit.work.reservations === 0 && !permit.isUrgent) {
-      if (this.queue.length > 0) return false;
-      if (this.#window.size !== Infinity) {
-        this.#window.relax(now);
-        if (this.#window.size === Infinity) this.report(now);
-        else if (this.isTooLate(permit, now)) return false;
-      }
-      if (!this.hasRoom(permit, now)) return false;
-    }
-    this.pass(permit, now);
-    return true;
-  }
-
-  enqueue(permit: Permit, maxWaitMs: number): void {
-    const now = this.#deps.clock.now();
-    const { work } = permit;
-    this.add(permit, now, maxWaitMs);
-    if (!work.isStarted) work.addWaiting(permit);
-    // The remaining room for pending calls belongs to the stores that keep up.
-    const isCrowded = this.#deps.calls.isCrowded && !work.isStarted && !permit.isFinishing &&
-      (this.queue.isOverloaded || this.queue.length > MAX_CROWDED_LENGTH);
-    if (isCrowded) this.reject(permit, now);
-    this.dispatch(now);
-  }
-
-  promote(permit: Permit): void {
-    this.queue.promote(permit, this.#deps.clock.now());
-  }
-
-  allowParking(permit: Permit): void {
-    if (permit.state !== "sent") return;
-    permit.list?.remove(permit);
-    this.#parkings.add(permit, permit.sentAt + Math.max(MIN_PARKING_MS, 2 * this.#latencyMs));
-    if (this.queue.length > 0) this.timer.arm(this.#parkings.earliestAt);
+  /** Resolves to a permit, or to the error of a request that was not sent. */
+  wait(request: AdmissionRequest, now: number): Promise<Permit | TikvError> {
+    return new Promise((resolve) => {
+      const waiter = new WaitingRequest(request);
+      const { maxWaitMs, operation: { work } } = request;
+      const timer = maxWaitMs === undefined
+        ? undefined
+        : this.#deps.clock.timer(maxWaitMs, () =>
+          this.queue.cancel(waiter, "timeout", "its turn did not come in time"));
+      if (!work.isStarted) work.addWaiting(waiter);
+      this.queue.add(waiter, now, (error) => {
+        timer?.cancel();
+        this.window.onWaited(this.#deps.clock.now());
+        resolve(error ?? waiter.permit as Permit);
+        this.#deps.onProgress(work.isTransaction && !waiter.isStarted && error === undefined);
+      });
+    });
   }
 
   settle(permit: Permit, isError: boolean, outcome: unknown): void {
-    const { clock, lag } = this.#deps;
-    const now = clock.now();
-    const mayGrow = this.queue.length > 0 && (permit.isWrite || this.#writesInFlight * 4 < this.#inFlight);
-    if (permit.state === "sent") this.#vacate(permit);
-    permit.state = "done";
-    this.#completed++;
-    this.queue.recordCompletion();
-    const elapsedMs = now - permit.sentAt;
-    const { hasWaitedForLock } = permit.command.quirks;
-    const mayHaveWaited = hasWaitedForLock !== undefined && (isError || hasWaitedForLock(outcome));
-    const kind = isError && TikvError.is(outcome) ? outcome.kind : undefined;
-    if (!isError) this.#respondedAt = now;
-    const isAbandoned = kind === "timeout" ||
-      (outcome !== undefined && permit.deadline.isAbortReason(outcome));
-    if (!mayHaveWaited && (!isError || isAbandoned)) {
-      const lagMs = lag.totalMs(now) - permit.lagAtSendMs;
-      // Whatever the cause, a response that takes most of the timeout is late.
-      permit.latencyMs = elapsedMs > permit.timeoutMs / 2 ? elapsedMs : Math.max(0, elapsedMs - lagMs);
-      permit.outcome = isError ? "abandoned" : isServerBusy(outcome) ? "busy" : "served";
-      const { size } = this.#window;
-      this.#window.record(permit, now, this.#inFlight, mayGrow);
-      if (this.#window.size < size) {
-        this.#proven = 0;
-        this.needsReport = true;
-      } else if (!isError) {
-        // The window cannot judge the first responses, which define the base latency. The rate of responses can.
-        const drainMs = elapsedMs * this.#inFlight / (this.#completed - permit.completedAtSend);
-        this.#isKeepingUp = drainMs < permit.timeoutMs * MAX_DRAIN_RATIO;
-        if (mayGrow && this.#isKeepingUp) this.#proven += PROVEN_PER_RESPONSE;
-      }
-      if (permit.outcome === "served") {
-        this.#deviationMs += (Math.abs(elapsedMs - this.#latencyMs) - this.#deviationMs) / 4;
-        this.#peakMs = Math.max(elapsedMs, this.#peakMs * PEAK_DECAY);
-        this.#latencyMs += (elapsedMs - this.#latencyMs) / 8;
-      }
+    const now = this.#deps.clock.now();
+    if (canWaitForLock(permit.command)) this.#lockRequests--;
+    if (isError) this.#onError(permit, outcome, now);
+    else this.window.onResponse(permit, now);
+    if (isError || !isServed(permit.command, outcome)) this.estimator.onUnserved(permit);
+    else if (this.estimator.onServed(permit, now)) this.window.onInterval(permit, this.queue.length, now);
+    if (this.queue.length > 0) this.queue.dispatch(now);
+  }
+
+  get windowSize(): number | undefined {
+    const { state, size } = this.window;
+    return state === "open" ? undefined : state === "silent" ? 1 : size;
+  }
+
+  nextPassAt({ request }: WaitingRequest, waitingSince: number): number {
+    const at = this.window.nextSendAt(waitingSince, this.#timeoutPerRoundTripMs(request));
+    // The holder of the lock may be in the queue.
+    const mayBeBlocked = at === Infinity && 2 * this.#lockRequests > this.estimator.inFlight;
+    return mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : at;
+  }
+
+  drainMs(count: number): number {
+    return this.window.state === "limited"
+      ? (count + this.#deps.waitingStarts(this)) * this.#roundTrips / this.estimator.rate
+      : 0;
+  }
+
+  neededMs({ request: { command, operation }, isStarted, startedAt, expiresAt }: WaitingRequest): number {
+    if (this.window.state !== "limited") return 0;
+    const latencyMs = this.estimator.inFlight / this.estimator.rate;
+    if (command.isWrite && Math.min(latencyMs, this.estimator.latencyMs) > expiresAt - startedAt) {
+      return Infinity;
     }
-    if (this.queue.length === 0 && !this.needsReport) return;
-    const isSilent = this.#respondedAt < permit.sentAt &&
-      (kind === "connection" || (kind === "timeout" && elapsedMs >= SILENCE_MS));
-    // The regions may have other leaders by now, which the callers find by retrying.
-    if (isSilent) this.failAll(kind, "the store does not respond");
-    this.dispatch(now);
+    if (operation.work.isTransaction && !isStarted) return latencyMs * (this.#roundTrips + WRITE_MARGIN);
+    return latencyMs * (command.isWrite ? WRITE_MARGIN : 1);
   }
 
-  #createSlot(isWrite: boolean): Slot {
-    const count = (change: number): void => {
-      this.#inFlight += change;
-      if (isWrite) this.#writesInFlight += change;
-    };
-    const settle = (isError: boolean): void => {
-      count(-1);
-      this.#completed++;
-      this.queue.recordCompletion();
-      if (this.queue.length === 0) return;
-      if (!isError && this.#isKeepingUp) this.#proven += PROVEN_PER_RESPONSE;
-      this.dispatch(this.#deps.clock.now());
-    };
-    return { isWrite, work: undefined, enterChannel: () => count(1), settle };
+  pass(waiter: WaitingRequest, now: number): void {
+    waiter.permit = this.#admit(waiter.request, now);
   }
 
-  protected hasRoom(permit: Permit, now: number): boolean {
-    const { isWrite, timeoutMs } = permit;
-    // Requests that wait for a lock must not block its release.
-    const isCalm = now >= this.#window.lateAt + CALM_MS;
-    const inFlight = permit.isFinishing && isCalm ? this.#sent.length : this.#inFlight;
-    if (inFlight + 1 > this.#window.size) return false;
-    const oldest = this.#sent.first;
-    if (this.#inFlight >= MIN_BRAKING_REQUESTS && oldest !== undefined) {
-      const elapsedMs = now - oldest.sentAt - (this.#deps.lag.totalMs(now) - oldest.lagAtSendMs);
-      // An occasional request finds out whether the whole store is slow, or only some region.
-      const probeAt = this.#sentAt + toleratedDelayMs(oldest, 0);
-      if (now < probeAt && this.#window.isStuckInQueue(oldest, elapsedMs)) {
-        this.timer.arm(probeAt);
-        return false;
-      }
+  error({ request }: Pick<WaitingRequest, "request">, kind: ErrorKind, reason?: string): RpcError {
+    const { name: method } = request.command;
+    const { address } = this.labels;
+    const { latencyMs, inFlight } = this.estimator;
+    reason ??= this.window.state === "silent"
+      ? "the store does not respond"
+      : `the store is overloaded, with a latency of ${Math.round(latencyMs)} ms, ` +
+        `${inFlight} requests in flight and ${this.queue.length} waiting`;
+    const message = `RPC error (${method} to ${address}): ${reason}; the request was not sent`;
+    const code = kind === "overloaded" ? GRPC.RESOURCE_EXHAUSTED : GRPC.UNAVAILABLE;
+    // The frames of the queue would say nothing, and the call adds those of its caller.
+    return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
+  }
+
+  #timeoutPerRoundTripMs({ operation: { deadline, existingWork: work } }: AdmissionRequest): number {
+    const timeoutMs = deadline.at - deadline.startedAt;
+    if (work?.deadline === undefined) return timeoutMs;
+    return Math.min(timeoutMs, (work.deadline.at - work.deadline.startedAt) / this.#roundTrips);
+  }
+
+  #admit(request: AdmissionRequest, now: number): Permit {
+    const work = request.operation.existingWork;
+    // Requests that are sent together are one round trip.
+    if (work?.deadline !== undefined && (work.roundTrips === 0 || this.estimator.respondedAt > work.sentAt)) {
+      const excess = ++work.roundTrips - this.#roundTrips;
+      this.#roundTrips += excess * (excess > 0 ? ROUND_TRIPS_RISE : ROUND_TRIPS_DECAY);
+      work.sentAt = now;
     }
-    if (!isWrite) return this.#inFlight < UNPROVEN_READS + this.#proven;
-    return this.#writesInFlight <
-      Math.max(MIN_UNPROVEN_WRITES, timeoutMs * UNPROVEN_WRITES_PER_MS) + this.#proven;
-  }
-
-  /** Whether a response is unlikely to arrive in time. A write needs a margin: it would be undetermined. */
-  protected override isTooLate({ isWrite, work, expiresAt, timeoutMs }: Permit, now: number): boolean {
-    const latencyMs = this.#latencyMs;
-    const readMs = latencyMs + this.#deviationMs;
-    const writeMs = Math.max(latencyMs + 4 * this.#deviationMs, PEAK_MARGIN * this.#peakMs);
-    const neededMs = work.isTransaction && !work.isStarted ? 3 * writeMs : isWrite ? writeMs : readMs;
-    // The estimate counts for at most half of the timeout, so that an outdated one gets corrected.
-    const laterWaitsMs = work.isTransaction && !work.isStarted ? 2 * this.queue.startedWaitMs(now) : 0;
-    return expiresAt - now < Math.min(neededMs, timeoutMs / 2) + laterWaitsMs;
-  }
-
-  protected pass(permit: Permit, now: number): void {
-    const { lag } = this.#deps;
-    permit.state = "sent";
-    permit.sentAt = this.#sentAt = now;
-    this.#sent.push(permit);
-    permit.completedAtSend = this.#completed;
-    permit.inFlight = ++this.#inFlight;
-    if (permit.isWrite) this.#writesInFlight++;
-    if (this.#inFlight > 1) lag.watch(now);
-    permit.lagAtSendMs = lag.totalMs(now);
-    if (permit.command.quirks.hasWaitedForLock !== undefined) {
-      permit.work.hasLocks = true;
-      this.allowParking(permit);
+    if (canWaitForLock(request.command)) {
+      this.#lockRequests++;
+      if (work !== undefined) work.hasLocks = true;
     }
-    permit.work.start();
+    work?.start();
+    this.window.onSent(now);
+    return new Permit(this, request, now);
   }
 
-  #vacate(permit: Permit): void {
-    this.#inFlight--;
-    if (permit.isWrite) this.#writesInFlight--;
-    permit.list?.remove(permit);
-    this.#parkings.remove(permit);
-  }
-
-  protected override dispatch(now: number): void {
-    // While other responses are late, so are these.
-    const parksAt = this.queue.length > 0 ? this.#window.lateAt + CALM_MS : Infinity;
-    for (let permit; now >= parksAt && (permit = this.#parkings.takeExpired(now)) !== undefined;) {
-      this.#vacate(permit);
-      permit.state = "parked";
-      this.#window.grow(0);
-    }
-    super.dispatch(now);
-    if (this.queue.length > 0) this.timer.arm(Math.max(parksAt, this.#parkings.earliestAt));
-    this.#deps.onDispatch();
-  }
-
-  protected describeOverload(): string {
-    return `the store is overloaded, with a latency of ${Math.round(this.#latencyMs)} ms, ` +
-      `${this.#inFlight} requests in flight and ${this.queue.length - 1} waiting; the request was not sent`;
-  }
-
-  /** Creates the error of a request that was not sent. */
-  error({ command: { name: method } }: Permit, kind: ErrorKind, reason: string): RpcError {
-    const address = this.#address;
-    return unsentError(kind, `RPC error (${method} to ${address}): ${reason}`, {
-      code: kind === "overloaded" ? GRPC.RESOURCE_EXHAUSTED : GRPC.UNAVAILABLE,
-      context: { method, address },
-    });
+  #onError(permit: Permit, error: unknown, now: number): void {
+    const kind = TikvError.is(error) ? error.kind : undefined;
+    const hasTimeLeft = now < permit.expiresAt;
+    // A transaction that times out aborts its reads.
+    const isSilent = kind === "timeout" || !hasTimeLeft
+      ? this.window.onTimeout(permit, now, canWaitForLock(permit.command))
+      : kind === "connection" && this.estimator.respondedAt < permit.sentAt;
+    // Had the waiting requests been sent, they would now be retried too, and find their regions' new leaders.
+    if (kind !== undefined && isSilent && hasTimeLeft) this.queue.failAll(kind, "the store does not respond");
   }
 }
 
-function isServerBusy(response: unknown): boolean {
-  const { regionError } = response as { readonly regionError?: { readonly serverIsBusy?: unknown } };
-  return regionError?.serverIsBusy !== undefined;
+/** TiKV queues reads, writes of data and other writes separately, and each of them by priority. */
+function flowIndexOf({ isWrite, cost }: Descriptor<unknown, unknown>, priority: number | undefined): number {
+  return (priority ?? 0) * 3 + (!isWrite ? 0 : cost.writesData ? 1 : 2);
 }
 
-/**
- * Limits on a burst, which is sent before the window can react. With the default timeouts, a store that serves
- * 200 writes or 1,000 reads per second responds to all of it within one attempt.
- */
-const UNPROVEN_WRITES_PER_MS = 0.08;
-const UNPROVEN_READS = 5_000;
-const MIN_UNPROVEN_WRITES = 128;
-/** How many requests may wait for a store that is not overloaded, when the client is near `maxPendingCalls`. */
-const MAX_CROWDED_LENGTH = 4_096;
-/** About 25 MB of transactions or of other calls. */
-const MAX_BACKLOG = { reads: 4_096, writes: 1_024 };
-const MAX_ROOM = 64;
-/** Bounds the effect of a pause of PD. */
-const MAX_WINDOWS_AHEAD = 4;
-const SMALL_WINDOW = 16;
-const SMALL_WINDOW_ROOM = 2_048;
-const PROVEN_PER_RESPONSE = 3;
-/** The limits rise only while the requests in flight would finish within this fraction of the timeout. */
-const MAX_DRAIN_RATIO = 1 / 5;
-const MIN_SAMPLED_REQUESTS = 16;
-const MAX_SAMPLED_LATENCY_MS = 75;
-const SAMPLING_INTERVAL = 16;
-const PEAK_MARGIN = 1.75;
-const PEAK_DECAY = 0.98;
-const MIN_PARKING_MS = 100;
-const CALM_MS = 500;
-/** Fewer requests in flight cannot overload a store. */
-const MIN_BRAKING_REQUESTS = 8;
-/** A shorter timeout does not show that the store has stopped responding. */
-const SILENCE_MS = 1_000;
+function canWaitForLock({ quirks }: Descriptor<unknown, unknown>): boolean {
+  return quirks.hasWaitedForLock !== undefined;
+}
+
+/** A response with an error may have skipped a part of the store's queue, or waited for a lock. */
+function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): boolean {
+  const { regionError, errors } = response as {
+    readonly regionError?: unknown;
+    readonly errors?: readonly unknown[];
+  };
+  return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
+}
+
+/** The part of its time that a write, or a request of high priority, allows the store's queue to take. */
+const WRITE_SHARE = 0.8;
+const HIGH_SHARE = 0.5;
+/** A write is sent only with this many times the expected latency left. */
+const WRITE_MARGIN = 2;
+/** The weights of a transaction with more, or fewer, round trips than the estimate. */
+const ROUND_TRIPS_RISE = 1 / 4;
+const ROUND_TRIPS_DECAY = 1 / 256;

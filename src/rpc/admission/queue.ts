@@ -1,251 +1,306 @@
 // SPDX-License-Identifier: Apache-2.0
-// The order in which waiting requests are sent.
+// The queue in which requests wait for a store, and transactions for their start.
 //
-// 1. `finishing`: requests that commit, or that release or renew locks. They get at most three of four turns, so
-//    that a wave of cleanup cannot stop all other calls.
-// 2. `started` and `new`, first come first served, with a head start for work that has already sent a request.
-// 3. `backlog`, the latest first: when nothing else waits, and in every fourth turn of new work once the overload
-//    has ended.
-//
-// A burst or a fixed number of callers never reaches the backlog, however long the queue. A store is
-// *overloaded* when its queue keeps growing and is already too long for the callers' timeouts. Serving in order
-// would then give every request the longest possible wait, also long after the load has fallen. So requests that
-// are not sent promptly move to the backlog, where they succeed if the load falls in time.
+// Waiters are ordered by rank: those that end locks, then by priority. Within a priority:
+// - While all can be served in time, the earliest deadline goes first.
+// - While the queue is *shedding*, started work goes first, and then the newest call. Otherwise every call would
+//   wait for its whole timeout, also long after the load has fallen.
 
-import type { Work } from "../../async/operation/work.ts";
+import type { CallLimit, Evictable } from "../../async/operation/call_limit.ts";
+import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
+import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
+import type { ErrorKind, TikvError } from "../../errors.ts";
+import type { EventOf, Observer } from "../../observe/events.ts";
 
-/** A member of at most one list. */
-export interface Queued {
-  readonly work: Work;
-  readonly bytes: number;
-  readonly isFinishing: boolean;
-  readonly timeoutMs: number;
-  /** The latest time at which it can be sent. */
-  readonly expiresAt: number;
-  queuedAt: number;
-  list: WaiterList<this> | undefined;
-  previous: this | undefined;
-  next: this | undefined;
+export interface QueueDeps {
+  readonly clock: Clock;
+  readonly observer: Observer | undefined;
+  readonly calls: CallLimit;
+  readonly onRejected: (error: TikvError) => void;
 }
 
-/** A doubly linked list, so that any member is removed in constant time. */
-export class WaiterList<W extends Queued> {
-  first: W | undefined;
-  last: W | undefined;
-  length = 0;
-  bytes = 0;
-  /** The members that belong to a `client.transaction()`. */
-  transactions = 0;
+/** What a queue leads to. */
+export interface Outlet<W> {
+  readonly labels: Pick<EventOf<"admission">, "address" | "lane">;
+  readonly windowSize: number | undefined;
+  /** Returns when the next waiter may pass, unless `dispatch()` is called earlier. */
+  nextPassAt(waiter: W, waitingSince: number): number;
+  /** How long it takes until this many calls have passed; 0 if that is unknown. */
+  drainMs(count: number): number;
+  /** The time that a waiter needs after it has passed; `Infinity` if even its whole timeout would not suffice. */
+  neededMs(waiter: W): number;
+  pass(waiter: W, now: number): void;
+  /** Creates the error of a waiter that did not pass. Without a reason, it describes the overload. */
+  error(waiter: W, kind: ErrorKind, reason?: string): TikvError;
+}
 
-  push(waiter: W): void {
-    waiter.list = this;
-    waiter.previous = this.last;
-    if (this.last === undefined) this.first = waiter;
-    else this.last.next = waiter;
-    this.last = waiter;
-    this.length++;
-    this.bytes += waiter.bytes;
-    if (waiter.work.deadlineAt !== Infinity) this.transactions++;
+/** In the order in which they are served. */
+export const RANKS = { endsLocks: 0, high: 1, normal: 2, low: 3 } as const;
+
+/** Returns the rank of a `CommandPri` of TiKV's request context. */
+export function rankOf(priority: number | undefined): number {
+  return priority === 2 ? RANKS.high : priority === 1 ? RANKS.low : RANKS.normal;
+}
+
+export interface WaiterOptions {
+  readonly rank: number;
+  /** When its call began, and when that times out. */
+  readonly startedAt: number;
+  readonly expiresAt: number;
+  readonly signal: AbortSignal | undefined;
+  readonly bytes: number;
+}
+
+export class Waiter implements HeapEntry, AbortListener {
+  readonly rank: number;
+  readonly startedAt: number;
+  readonly expiresAt: number;
+  readonly signal: AbortSignal | undefined;
+  readonly bytes: number;
+  /** Whether its work has already sent a request. */
+  isStarted = false;
+  heapIndex = -1;
+  /** Its entry in the heap that is ordered by age. */
+  readonly byAge: HeapEntry & { readonly waiter: Waiter } = { heapIndex: -1, waiter: this };
+  queuedAt = 0;
+  /** Set only while it waits. */
+  queue: Pick<AdmissionQueue<Waiter>, "cancel" | "promote"> | undefined;
+  onTurn: ((error?: TikvError) => void) | undefined;
+
+  constructor({ rank, startedAt, expiresAt, signal, bytes }: WaiterOptions) {
+    this.rank = rank;
+    this.startedAt = startedAt;
+    this.expiresAt = expiresAt;
+    this.signal = signal;
+    this.bytes = bytes;
+  }
+
+  get isDone(): boolean {
+    return this.queue === undefined;
+  }
+
+  onAbort(): void {
+    this.queue?.cancel(this);
+  }
+
+  onWorkStarted(): void {
+    this.queue?.promote(this);
+  }
+}
+
+/** The waiters of one rank. */
+class Rank<W extends Waiter> {
+  readonly started = new DeadlineHeap<W>();
+  readonly fresh = new DeadlineHeap<W>();
+  /** The members of `fresh`, newest first. */
+  readonly newest = new DeadlineHeap<Waiter["byAge"]>();
+
+  add(waiter: W): void {
+    (waiter.isStarted ? this.started : this.fresh).add(waiter, waiter.expiresAt);
+    if (!waiter.isStarted) this.newest.add(waiter.byAge, -waiter.startedAt);
   }
 
   remove(waiter: W): void {
-    const { previous, next } = waiter;
-    if (previous === undefined) this.first = next;
-    else previous.next = next;
-    if (next === undefined) this.last = previous;
-    else next.previous = previous;
-    waiter.list = waiter.previous = waiter.next = undefined;
-    this.length--;
-    this.bytes -= waiter.bytes;
-    if (waiter.work.deadlineAt !== Infinity) this.transactions--;
+    (waiter.isStarted ? this.started : this.fresh).remove(waiter);
+    this.newest.remove(waiter.byAge);
+  }
+
+  get mostUrgent(): W | undefined {
+    return this.started.earliestAt <= this.fresh.earliestAt
+      ? this.started.first ?? this.fresh.first
+      : this.fresh.first;
+  }
+
+  get mostPromising(): W | undefined {
+    return this.started.first ?? this.newest.first?.waiter as W | undefined;
   }
 }
 
-export class AdmissionQueue<W extends Queued> {
+export class AdmissionQueue<W extends Waiter> implements Evictable {
   length = 0;
-  isOverloaded = false;
-  readonly #finishing = new WaiterList<W>();
-  readonly #started = new WaiterList<W>();
-  readonly #new = new WaiterList<W>();
-  readonly #backlog = new WaiterList<W>();
-  #finishingStreak = 0;
-  #newStreak = 0;
-  #intervalStart = 0;
-  /** Counts of the requests in this interval. `starts` are those sent that began new work. */
-  #completed = 0;
-  #added = 0;
-  #sent = 0;
-  #starts = 0;
-  #hasDropped = false;
-  /** Whether the previous interval sent any. */
-  #wasSending = false;
-  /** Work started per millisecond, or requests sent if none was; the recent maximum. */
-  #rate = 0;
-  /** Consecutive intervals in which more requests were added than completed. */
-  #growthStreak = 0;
-  /** The decaying sum of that growth. The overload ends when it is no longer positive. */
-  #excess = 0;
+  /** Whether some waiters cannot be served in time. */
+  isShedding = false;
+  readonly #deps: QueueDeps;
+  readonly #outlet: Outlet<W>;
+  readonly #ranks = Object.values(RANKS).map(() => new Rank<W>());
+  readonly #timer: DeadlineTimer;
+  #bytes = 0;
+  /** Since when the queue has not been empty, and the latest deadline since then. */
+  #waitingSince = 0;
+  #lastExpiresAt = 0;
+  /** A rejection keeps the queue shedding for half of that call's timeout, so that the order does not keep changing. */
+  #sheddingUntil = -Infinity;
+  #isDispatching = false;
+  /** The longest wait of a waiter that passed, and the rejections, since the last `admission` event. */
+  #queueMs = 0;
+  #rejected = 0;
+  #reportedAt = -Infinity;
+  #reportedLength = 0;
 
-  /** The transactions that wait in order to send their first request. */
-  get newTransactions(): number {
-    return this.#new.transactions;
+  constructor(outlet: Outlet<W>, deps: QueueDeps) {
+    this.#outlet = outlet;
+    this.#deps = deps;
+    this.#timer = new DeadlineTimer(deps.clock, (now) => {
+      this.dispatch(now);
+      return Infinity;
+    });
   }
 
-  add(waiter: W, now: number): void {
-    if (this.length++ === 0 && now - this.#intervalStart > 2 * INTERVAL_MS) {
-      this.#startInterval(now);
-      this.#growthStreak = this.#excess = 0;
-      this.isOverloaded = false;
+  /** Calls `onTurn` once: without an error when the waiter has passed, and otherwise with one. */
+  add(waiter: W, now: number, onTurn: (error?: TikvError) => void): void {
+    if (this.length++ === 0) {
+      this.#waitingSince = this.#lastExpiresAt = now;
+      this.#deps.calls.queues.add(this);
     }
-    this.#added++;
+    this.#lastExpiresAt = Math.max(this.#lastExpiresAt, waiter.expiresAt);
+    this.#bytes += waiter.bytes;
     waiter.queuedAt = now;
-    (waiter.isFinishing ? this.#finishing : waiter.work.isStarted ? this.#started : this.#new).push(waiter);
+    waiter.queue = this as AdmissionQueue<Waiter>;
+    waiter.onTurn = onTurn;
+    this.#ranks[waiter.rank]?.add(waiter);
+    if (waiter.signal !== undefined) listenToAbort(waiter.signal, waiter);
+    this.dispatch(now);
+    while (this.isShedding && this.#deps.calls.isFullWith(this.#bytes) && this.evict());
+  }
+
+  /** Rejects the waiters that have run out of time, and lets those pass for which there is room. */
+  dispatch(now: number): void {
+    if (this.#isDispatching) return;
+    this.#isDispatching = true;
+    let wakeAt = this.#rejectLate(now);
+    this.isShedding = now < this.#sheddingUntil ||
+      now + this.#outlet.drainMs(this.length) > this.#lastExpiresAt;
+    for (let waiter = this.#next(); waiter !== undefined; waiter = this.#next()) {
+      const passAt = this.#outlet.nextPassAt(waiter, this.#waitingSince);
+      if (now >= this.#lateAt(waiter)) this.#reject(waiter, now);
+      else if (now >= passAt) this.#pass(waiter, now);
+      else {
+        wakeAt = Math.min(wakeAt, passAt);
+        break;
+      }
+    }
+    this.#isDispatching = false;
+    if (this.length > 0) this.#timer.arm(Math.max(wakeAt, now + 1));
+    this.#settle(now);
+  }
+
+  /** Rejects the waiter that would be served last, unless all belong to started work. */
+  evict(): boolean {
+    const waiter = this.#ranks.findLast(({ fresh }) => fresh.size > 0)?.fresh.first;
+    if (waiter === undefined) return false;
+    const now = this.#deps.clock.now();
+    this.#reject(waiter, now, 'the client has reached "maxPendingCalls"');
+    this.#settle(now);
+    return true;
   }
 
   /** Moves a waiter ahead of new work, because its own has started. */
-  promote(waiter: W, now: number): void {
-    const { list } = waiter;
-    if (list !== this.#new && list !== this.#backlog) return;
-    list.remove(waiter);
-    waiter.queuedAt = now;
-    this.#started.push(waiter);
+  promote(waiter: W): void {
+    this.#ranks[waiter.rank]?.remove(waiter);
+    waiter.isStarted = true;
+    this.#ranks[waiter.rank]?.add(waiter);
   }
 
-  /** Returns the waiter whose turn it is. */
-  peek(now: number): W | undefined {
-    const finishing = this.#finishing.first;
-    if (finishing !== undefined && this.#finishingStreak < MAX_STREAK) return finishing;
-    const started = this.#started.first;
-    const fresh = this.#new.first;
-    const starter = this.#newStreak < MAX_STREAK || this.isOverloaded ? fresh : this.#backlog.last ?? fresh;
-    if (started === undefined || fresh === undefined) {
-      return started ?? starter ?? finishing ?? this.#backlog.last;
-    }
-    return now - fresh.queuedAt > STARTED_ADVANTAGE * (now - started.queuedAt) + PROMPT_MS
-      ? starter
-      : started;
-  }
-
-  /** How long started work is waiting for its next request. */
-  startedWaitMs(now: number): number {
-    return now - (this.#started.first?.queuedAt ?? now);
-  }
-
-  /** Removes a waiter that is being sent. */
-  take(waiter: W): void {
-    this.#finishingStreak = waiter.isFinishing ? this.#finishingStreak + 1 : 0;
-    if (waiter.list === this.#new) this.#newStreak++;
-    else if (waiter.list === this.#backlog) this.#newStreak = 0;
-    this.#sent++;
-    if (!waiter.work.isStarted && !waiter.isFinishing) this.#starts++;
+  /** Fails a waiter that its caller no longer waits for. */
+  cancel(waiter: W, kind: ErrorKind = "closed", reason = "the call was aborted while it waited"): void {
+    if (waiter.isDone) return;
     this.#remove(waiter);
+    waiter.onTurn?.(this.#outlet.error(waiter, kind, reason));
+    this.#settle(this.#deps.clock.now());
   }
 
-  /** Records that a request in flight has ended. A fixed number of callers adds one request for each. */
-  recordCompletion(): void {
-    this.#completed++;
-  }
-
-  /** Assumes a sustained overload, for a queue that only stopped growing because its calls are rejected earlier. */
-  markOverloaded(): void {
-    this.isOverloaded = true;
-    this.#growthStreak = Math.max(this.#growthStreak, SUSTAINED_INTERVALS);
-  }
-
-  /** Removes a waiter that will not be sent. */
-  drop(waiter: W, now: number): void {
-    if (now - waiter.queuedAt >= PROMPT_MS) this.#hasDropped = true;
-    this.#remove(waiter);
-  }
-
-  /** Detects overload and fills the backlog. */
-  update(now: number, latencyMs: number): void {
-    if (now - this.#intervalStart >= INTERVAL_MS) this.#endInterval(now);
-    if (this.#hasDropped && this.#growthStreak > 0) this.isOverloaded = true;
-    if (this.isOverloaded) {
-      this.#demote(this.#new, now - PROMPT_MS);
-      this.#demote(this.#started, now - Math.max(STARTED_PROMPT_MS, 4 * latencyMs));
+  failAll(kind: ErrorKind, reason: string): void {
+    for (let waiter = this.#next(); waiter !== undefined; waiter = this.#next()) {
+      this.cancel(waiter, kind, reason);
     }
   }
 
-  /**
-   * Returns the oldest waiter of the backlog if it would expire even if the load ended now, or if the backlog is
-   * too large for a sustained overload.
-   */
-  hopeless(now: number, maxLength: number): W | undefined {
-    const { first, length, bytes } = this.#backlog;
-    if (first === undefined) return undefined;
-    const isSustained = this.#growthStreak >= SUSTAINED_INTERVALS;
-    const rate = isSustained ? this.#rate : this.#rate * EARLY_RATE_MARGIN;
-    const isTooLate = rate > 0 && now + length / rate > first.expiresAt;
-    return isTooLate || (isSustained && (length > maxLength || bytes > MAX_BACKLOG_BYTES))
-      ? first
-      : undefined;
+  /** Emits an `admission` event. */
+  report(now: number): void {
+    const { labels, windowSize } = this.#outlet;
+    this.#deps.observer?.({
+      type: "admission",
+      ...labels,
+      window: windowSize === undefined ? undefined : Math.ceil(windowSize),
+      waiting: this.length,
+      queueMs: this.#queueMs,
+      rejected: this.#rejected,
+    });
+    this.#reportedAt = now;
+    this.#reportedLength = this.length;
+    this.#queueMs = this.#rejected = 0;
+  }
+
+  #next(): W | undefined {
+    for (const rank of this.#ranks) {
+      const waiter = this.isShedding ? rank.mostPromising : rank.mostUrgent;
+      if (waiter !== undefined) return waiter;
+    }
+    return undefined;
+  }
+
+  /** Returns when the next waiter will be late. */
+  #rejectLate(now: number): number {
+    let nextAt = Infinity;
+    for (const rank of this.#ranks) {
+      for (let waiter = rank.mostUrgent; waiter !== undefined; waiter = rank.mostUrgent) {
+        const lateAt = this.#lateAt(waiter);
+        if (now >= lateAt) this.#reject(waiter, now);
+        else {
+          nextAt = Math.min(nextAt, lateAt);
+          break;
+        }
+      }
+    }
+    return nextAt;
+  }
+
+  /** A margin cannot make a call late in the first half of its timeout, so a wrong one is always corrected. */
+  #lateAt(waiter: W): number {
+    const { startedAt, expiresAt } = waiter;
+    const neededMs = this.#outlet.neededMs(waiter);
+    if (neededMs === Infinity) return startedAt;
+    return expiresAt - Math.min(neededMs + TIMER_MARGIN_MS, (expiresAt - startedAt) / 2);
+  }
+
+  #pass(waiter: W, now: number): void {
+    this.#queueMs = Math.max(this.#queueMs, now - waiter.queuedAt);
+    this.#remove(waiter);
+    this.#outlet.pass(waiter, now);
+    waiter.onTurn?.();
+  }
+
+  #reject(waiter: W, now: number, reason?: string): void {
+    this.#rejected++;
+    this.#sheddingUntil = Math.max(this.#sheddingUntil, now + (waiter.expiresAt - waiter.startedAt) / 2);
+    this.isShedding = true;
+    this.#remove(waiter);
+    const error = this.#outlet.error(waiter, "overloaded", reason);
+    this.#deps.onRejected(error);
+    waiter.onTurn?.(error);
   }
 
   #remove(waiter: W): void {
-    waiter.list?.remove(waiter);
+    this.#ranks[waiter.rank]?.remove(waiter);
     this.length--;
+    this.#bytes -= waiter.bytes;
+    waiter.queue = undefined;
+    if (waiter.signal !== undefined) onListenerDone(waiter.signal);
   }
 
-  #demote(list: WaiterList<W>, queuedBefore: number): void {
-    for (
-      let waiter = list.first;
-      waiter !== undefined && waiter.queuedAt < queuedBefore;
-      waiter = list.first
-    ) {
-      list.remove(waiter);
-      this.#backlog.push(waiter);
+  #settle(now: number): void {
+    if (this.length === 0) {
+      this.#timer.stop();
+      this.#sheddingUntil = -Infinity;
+      this.#deps.calls.queues.delete(this);
     }
-  }
-
-  #endInterval(now: number): void {
-    const elapsedMs = now - this.#intervalStart;
-    // A store that has stopped may resume at its former rate, and at the very end of an interval.
-    if (this.#sent > 0 && this.#wasSending) {
-      this.#rate = Math.max(this.#rate * RATE_DECAY, (this.#starts || this.#sent) / elapsedMs);
-    }
-    const growth = this.#added - this.#completed * GROWTH_RATIO;
-    this.#growthStreak = growth > 0 ? this.#growthStreak + 1 : 0;
-    this.#excess = Math.max(0, this.#excess * EXCESS_DECAY + growth);
-    const waitMs = elapsedMs * Math.max(
-      (this.#started.length + this.#new.length) / this.#sent,
-      this.#starts > 0 ? this.#new.length / this.#starts : 0,
-    );
-    const maxWaitMs = Math.min((this.#new.first?.timeoutMs ?? Infinity) / 2, MAX_ORDERED_WAIT_MS);
-    if (this.#excess === 0) this.isOverloaded = false;
-    else if (this.#growthStreak > 1 && waitMs > maxWaitMs) this.isOverloaded = true;
-    this.#startInterval(now);
-  }
-
-  #startInterval(now: number): void {
-    this.#intervalStart = now;
-    this.#wasSending = this.#sent > 0;
-    this.#added =
-      this.#completed =
-      this.#sent =
-      this.#starts =
-        0;
-    this.#hasDropped = false;
+    // A report of waiters is followed by one without them.
+    const isFinal = this.length === 0 && (this.#reportedLength > 0 || this.#rejected > 0);
+    if (isFinal || now - this.#reportedAt >= REPORT_INTERVAL_MS) this.report(now);
   }
 }
 
-const MAX_STREAK = 3;
-/** The head start of started work, and how long new work waits in order while the store is overloaded. */
-const PROMPT_MS = 100;
-/** New work waits this many times as long as started work, but no longer: a long scan must not starve it. */
-const STARTED_ADVANTAGE = 3;
-const STARTED_PROMPT_MS = 1_000;
-/** The default `attemptTimeoutMs`: a store's own queue could not be longer without timeouts. */
-const MAX_ORDERED_WAIT_MS = 5_000;
-
-const INTERVAL_MS = 500;
-/** Above the fluctuation of a fixed number of callers. */
-const GROWTH_RATIO = 1.05;
-/** Longer than it takes to start a large burst of calls. */
-const SUSTAINED_INTERVALS = 6;
-/** Until then, the rate may still rise by this factor. */
-const EARLY_RATE_MARGIN = 4;
-const EXCESS_DECAY = 0.8;
-const RATE_DECAY = 0.9;
-const MAX_BACKLOG_BYTES = 64 * 1024 * 1024;
+const TIMER_MARGIN_MS = 5;
+const REPORT_INTERVAL_MS = 100;

@@ -1,184 +1,238 @@
 // SPDX-License-Identifier: Apache-2.0
-// The congestion window: how many requests may be in flight to a store. It keeps the store's queue long enough
-// to use its capacity, and much shorter than the callers' timeouts.
-//
-// - The window is unlimited until responses are late: slower than the base latency plus a tolerated delay.
-// - When most reads or most writes are late, it shrinks to what would have been on time (Little's law). TiKV
-//   queues the two separately, so each has its own base latency. A slow minority changes nothing.
-// - While requests wait and responses are on time, it grows: exponentially if the store's queue is short, and
-//   otherwise by a square root per round trip, so that the clients of a store converge on equal shares.
-// - If shrinking does not lower the latency, this client's requests are not its cause. The latency then becomes
-//   the base, and the window grows again.
+// Decides how many requests may be in flight to a store. `docs/contributing/admission.md` gives the transitions,
+// the invariants and the reason for each constant.
 
-/** A finished request. */
-export interface Sample {
-  readonly isWrite: boolean;
-  readonly work: { readonly isTransaction: boolean };
-  readonly sentAt: number;
-  /** Requests in flight when it was sent, including itself. */
-  readonly inFlight: number;
-  /** The time that its call can spend on requests. */
-  readonly timeoutMs: number;
-  /** The time until the response, without the time for which the event loop was blocked. */
-  readonly latencyMs: number;
-  /** The size of the request and the response. */
-  readonly bytes: number;
-  /** `busy` is ServerIsBusy; `abandoned` is a timeout or an abort. */
-  readonly outcome: "served" | "busy" | "abandoned";
+import { type Estimator, NOISE, type Sample } from "./estimator.ts";
+
+/**
+ * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
+ * - `rising`: the store's queue is growing. It may grow, but not past the budget within one round trip.
+ * - `limited`: the demand does not fit into the budget. The store's queue is kept near the target.
+ * - `silent`: requests time out and none is answered. Only probes are sent.
+ */
+export type WindowState = "open" | "rising" | "limited" | "silent";
+
+/** A series of cuts of the window, which tests whether the latency is this client's own queue. */
+interface Trial {
+  /** The window and the rate before the first cut. */
+  readonly size: number;
+  readonly rate: number;
+  /** The latency before the last cut, and how many cuts in a row have not changed it. */
+  latencyMs: number;
+  failures: number;
+  cuts: number;
 }
 
-/** The latency of reads or of writes. */
-class Latency {
-  minMs = Infinity;
-  /** The part of the base that decays, because it may be the queue of other clients. */
-  extraMs = 0;
-  meanMs = 0;
-  /** The moving average of the delay, as a fraction of the tolerated delay. */
-  load = 0;
-  /** Late responses minus timely ones, at least 0, among the requests sent since the window last shrank. */
-  lateCount = 0;
-  /** When the latest request with a timely response was sent. */
-  timelySentAt = -Infinity;
-  /** The recent maximum size of a request and its response. */
-  bytes = 0;
+export class Window {
+  state: WindowState = "open";
+  /** The shortest time that a recent request could spend on one round trip. */
+  budgetMs = Infinity;
+  /** In `open`, the size that responses have proven harmless. In `rising` and `limited`, the limit. */
+  size = 0;
+  readonly #estimator: Estimator;
+  /** The shortest budget in the current interval. */
+  #lowestBudgetMs = Infinity;
+  /** In `open`, the factor by which a response raises the size above what was in flight with its request. */
+  #gain = 2;
+  #openedAt = 0;
+  /** In `limited`, the latency that this client cannot lower; 0 while that is not known. */
+  #baseMs = 0;
+  #trial: Trial | undefined;
+  #cutAt = 0;
+  /** The intervals in a row in which a queue may have taken more than half of the budget. */
+  #slowIntervals = 0;
+  /** In `silent`, whether this client's own requests are the likely cause. */
+  #isOwnSilence = false;
+  #silenceEndedAt = -Infinity;
+  /** When a request last waited, and when one was last sent. */
+  #waitedAt = 0;
+  #sentAt = 0;
 
-  /** Clients whose base is small use the same one. The client with the highest would crowd out the others. */
-  baseMs(sample: Sample): number {
-    const { timeoutMs } = sample;
-    const baseMs = Math.min(this.minMs, timeoutMs / 2) + Math.min(this.extraMs, timeoutMs * MAX_DELAY_RATIO);
-    return Math.max(baseMs, toleratedDelayMs(sample, 0) / 2);
-  }
-}
-
-export class CongestionWindow {
-  size: number = Infinity;
-  /** The time of the latest late response. */
-  lateAt: number = -Infinity;
-  readonly #reads = new Latency();
-  readonly #writes = new Latency();
-  #shrunkAt = -Infinity;
-  /** The state before a series of decreases without growth in between. */
-  #descent: { readonly size: number; readonly latencyMs: number; steps: number } | undefined;
-
-  /**
-   * Updates the window. It grows only if `mayGrow`, which requires that it has kept a request waiting.
-   * @param inFlight the requests that are in flight now
-   */
-  record(sample: Sample, now: number, inFlight: number, mayGrow: boolean): void {
-    const { latencyMs, outcome } = sample;
-    const latency = sample.isWrite ? this.#writes : this.#reads;
-    if (outcome === "served") {
-      latency.meanMs += latency.minMs === Infinity ? latencyMs : (latencyMs - latency.meanMs) * WEIGHT;
-      latency.minMs = Math.min(latency.minMs, latencyMs);
-      latency.extraMs = Math.min(latency.extraMs, Math.max(0, latency.meanMs - latency.minMs));
-    }
-    const baseMs = latency.baseMs(sample);
-    const delayMs = toleratedDelayMs(sample, sample.bytes);
-    latency.bytes = Math.max(sample.bytes, latency.bytes * (1 - WEIGHT));
-    const load = outcome === "busy" ? MAX_LOAD : (latencyMs - baseMs) / delayMs;
-    if (outcome === "abandoned" && load <= 1) return;
-    latency.load += (Math.min(load, MAX_LOAD) - latency.load) * WEIGHT;
-    if (load > 1) this.lateAt = now;
-    else latency.timelySentAt = Math.max(latency.timelySentAt, sample.sentAt);
-    if (sample.sentAt <= this.#shrunkAt) return;
-    if (load <= 1) {
-      if (latency.lateCount > 0) latency.lateCount--;
-      if (mayGrow && latency.load <= 1) this.grow(Math.max(load, latency.load));
-    } else if (
-      ++latency.lateCount >=
-        Math.min(this.size, inFlight > 2 * sample.inFlight ? SURGE_RESPONSES : LATE_RESPONSES)
-    ) {
-      const ratio = outcome === "busy" ? BUSY_RATIO : Math.min(SHRINK_RATIO, (baseMs + delayMs) / latencyMs);
-      this.#shrink(sample, latency, ratio, inFlight);
-      this.#shrunkAt = now;
-    }
+  constructor(estimator: Estimator) {
+    this.#estimator = estimator;
   }
 
   /**
-   * Whether a request in flight shows a queue: it is late already, and no later one has overtaken it. That is
-   * known well before enough responses have arrived to shrink the window.
+   * Returns when the next request may be sent, unless a response makes room earlier.
+   * @param waitingSince since when requests have been waiting without interruption
+   * @param timeoutMs the timeout of the request's call, per round trip
    */
-  isStuckInQueue(request: Sample, elapsedMs: number): boolean {
-    if (elapsedMs <= MIN_DELAY_MS) return false;
-    const latency = request.isWrite ? this.#writes : this.#reads;
-    const other = request.isWrite ? this.#reads : this.#writes;
-    const baseMs = (latency.minMs === Infinity ? other : latency).baseMs(request);
-    return latency.timelySentAt < request.sentAt &&
-      elapsedMs > baseMs + toleratedDelayMs(request, Math.max(request.bytes, latency.bytes));
+  nextSendAt(waitingSince: number, timeoutMs: number): number {
+    const { inFlight } = this.#estimator;
+    if (this.state === "silent") return this.#sentAt + this.budgetMs / PROBES_PER_BUDGET;
+    if (this.state !== "open") return inFlight < this.size ? -Infinity : Infinity;
+    const size = Math.max(this.size, MIN_OPEN_SIZE, this.budgetMs * ASSUMED_RATE);
+    if (inFlight < size) return -Infinity;
+    return Math.max(waitingSince, this.#openedAt) +
+      Math.ceil(Math.log2((inFlight + 1) / size)) * timeoutMs * DOUBLING_TIME;
   }
 
-  /** Grows after a request whose delay was this fraction of the tolerated delay. */
-  grow(load: number): void {
-    this.size += load < IDLE_LOAD ? 1 : 0.5 / Math.sqrt(this.size);
-    this.#descent = undefined;
+  /** Like `nextSendAt()`, for a window that is full of requests that may be waiting for a lock. */
+  nextSendBesideLockWaitsAt(): number {
+    const { respondedAt, latencyMs, rate } = this.#estimator;
+    return Math.max(respondedAt + latencyMs, this.#sentAt + 1 / rate);
   }
 
-  /** Removes the limit if the store has not been congested for a while. No request may be waiting. */
-  relax(now: number): void {
-    if (now - this.#shrunkAt > RELAX_AFTER_MS) this.size = Infinity;
-  }
-
-  #shrink(sample: Sample, latency: Latency, ratio: number, inFlightNow: number): void {
-    const { inFlight, latencyMs, outcome } = sample;
-    const before = Math.min(this.size, Math.max(inFlight, inFlightNow));
-    this.size = Math.max(MIN_WINDOW, Math.min(before, inFlight) * ratio);
-    this.#reads.lateCount = this.#writes.lateCount = 0;
-    // A client that joins a congested store mistakes the queue for the base. So the base decays, and a real one
-    // is found again below.
-    if (latency.minMs !== Infinity) {
-      latency.extraMs = (latency.minMs + latency.extraMs) * EXTRA_DECAY;
-      latency.minMs = 0;
+  /** Records a new request, ahead of which `waiting` others wait in the client. */
+  onRequest(budgetMs: number, waiting: number, now: number): void {
+    const { restingMs, latencyMs, respondedAt } = this.#estimator;
+    // A request that would be late without any queue is no reason to shorten the queue.
+    if (budgetMs > (this.state === "limited" ? this.#baseMs : restingMs) || this.budgetMs === Infinity) {
+      this.#lowestBudgetMs = Math.min(this.#lowestBudgetMs, budgetMs);
+      this.budgetMs = Math.min(this.budgetMs, budgetMs);
     }
-    const descent = this.#descent;
-    const change = latency.meanMs / (descent?.latencyMs ?? 0);
-    if (outcome !== "served") this.#descent = undefined;
-    else if (descent === undefined || change < SHRINK_RATIO || change > 1 / SHRINK_RATIO) {
-      const size = Math.max(descent?.size ?? 0, before);
-      this.#descent = { size, latencyMs: Math.max(latency.meanMs, latencyMs * SHRINK_RATIO), steps: 0 };
-    } else if (++descent.steps >= (this.size < descent.size / 2 ? FLAT_STEPS : MAX_FLAT_STEPS)) {
-      latency.extraMs = latency.meanMs;
-      latency.load = 0;
-      this.#descent = undefined;
+    if (this.state === "open") return;
+    if (waiting === 0 && now - this.#waitedAt > QUIET_MS + Math.min(latencyMs, this.budgetMs)) {
+      this.#open(now);
+    } else if (this.state === "rising") this.#limitIfLate(waiting, now);
+    else if (waiting > 0 && now - respondedAt > 2 * this.budgetMs) this.#silence(respondedAt, now);
+  }
+
+  /** Records that a request has left the client's queue, whether or not it was sent. */
+  onWaited(now: number): void {
+    this.#waitedAt = now;
+  }
+
+  onSent(now: number): void {
+    this.#sentAt = now;
+  }
+
+  /** Records any response, even an error of the store. */
+  onResponse({ inFlightAtSend }: Sample, now: number): void {
+    this.#estimator.respondedAt = now;
+    if (this.state === "silent") {
+      if (this.#isOwnSilence) this.#limit(now);
+      else this.#open(now);
+      this.#silenceEndedAt = now;
+    } else if (this.state === "open") this.size = Math.max(this.size, inFlightAtSend * this.#gain);
+  }
+
+  /** Records a request whose time ran out in flight, and returns whether the store has been silent since. */
+  onTimeout({ flow, sequence, sentAt }: Sample, now: number, mayHaveWaitedForLock: boolean): boolean {
+    const { respondedAt, inFlight } = this.#estimator;
+    if (sequence < flow.served) return false;
+    const isSilent = respondedAt < sentAt && now - sentAt >= this.budgetMs / 2 && !mayHaveWaitedForLock;
+    if (isSilent && inFlight >= MIN_SILENT_REQUESTS) this.#silence(sentAt, now);
+    else if (this.#isStrained && this.state !== "silent" && this.state !== "limited") this.#limit(now);
+    return isSilent;
+  }
+
+  /** Adapts to new estimates. `sample` has completed the interval. */
+  onInterval({ inFlightAtSend }: Sample, waiting: number, now: number): void {
+    const { latencyMs, rate, intervalMs, isRising } = this.#estimator;
+    if (this.#lowestBudgetMs !== Infinity) {
+      this.budgetMs = Math.min(this.#lowestBudgetMs, this.budgetMs * 2 ** (intervalMs / QUIET_MS));
     }
+    this.#lowestBudgetMs = Infinity;
+    if (this.state === "open") this.#waitedAt = now;
+    this.#slowIntervals = latencyMs > this.budgetMs / 2 ? this.#slowIntervals + 1 : 0;
+    // Halfway to the budget, on a logarithmic scale.
+    const halfwayMs = Math.sqrt(latencyMs * this.budgetMs);
+    this.#gain = Math.max(2, halfwayMs / latencyMs);
+    if (this.state === "limited") this.#adapt(waiting, now);
+    else if (isRising) {
+      this.state = "rising";
+      this.size = rate * halfwayMs + Math.sqrt(rate * halfwayMs);
+      this.#limitIfLate(waiting, now);
+    } else {
+      if (this.state !== "open") this.#open(now);
+      this.size = Math.max(inFlightAtSend * this.#gain, this.size / 2);
+    }
+  }
+
+  /** A pause of the store makes only one interval slow. */
+  get #isStrained(): boolean {
+    return this.#slowIntervals > 1;
+  }
+
+  #open(now: number): void {
+    this.state = "open";
+    this.size = 0;
+    this.#openedAt = now;
+  }
+
+  /** @param sentAt when the first of the unanswered requests was sent */
+  #silence(sentAt: number, now: number): void {
+    if (this.state === "silent") return;
+    this.#isOwnSilence = this.state === "limited" || this.#isStrained ||
+      sentAt - this.#silenceEndedAt < this.budgetMs;
+    this.state = "silent";
+    this.#waitedAt = now;
+  }
+
+  #limitIfLate(waiting: number, now: number): void {
+    const { inFlight, rate } = this.#estimator;
+    if (inFlight + waiting > rate * this.budgetMs) this.#limit(now);
+  }
+
+  #limit(now: number): void {
+    const { rate, lowestMs, floorMs } = this.#estimator;
+    this.state = "limited";
+    this.#baseMs = floorMs;
+    this.size = Math.max(1, rate * this.#targetMs);
+    this.#trial = { size: this.size, rate, latencyMs: lowestMs, failures: 0, cuts: 1 };
+    this.#waitedAt = this.#cutAt = now;
+  }
+
+  /** The same for all clients with equal timeouts and no base, which is what makes their shares equal. */
+  get #targetMs(): number {
+    const baseMs = this.#baseMs;
+    const marginMs = Math.max(Math.min(baseMs / 2, (this.budgetMs - baseMs) / 3), baseMs * NOISE);
+    return Math.max(Math.min(this.budgetMs * TARGET, MAX_TARGET_MS), baseMs + marginMs);
+  }
+
+  #adapt(waiting: number, now: number): void {
+    const { latencyMs, sentAt } = this.#estimator;
+    this.#baseMs = Math.min(this.#baseMs, latencyMs);
+    // Only a request that was sent after the last cut shows its effect.
+    if (sentAt < this.#cutAt) return;
+    if (latencyMs > this.#targetMs) return this.#cut(now);
+    // After a cut that has helped, test a lower base: the cause of the latency may have gone.
+    if (this.#trial !== undefined) {
+      this.#baseMs = Math.max(this.#estimator.floorMs, this.#baseMs * (1 - NOISE));
+    }
+    this.#trial = undefined;
+    if (waiting > 0) this.#grow();
+  }
+
+  /** Jumps to just below the target, and then adds a square root per round trip, which evens out the shares. */
+  #grow(): void {
+    const { latencyMs, rate, intervalMs } = this.#estimator;
+    const hasQueue = latencyMs > this.#baseMs * (1 + NOISE);
+    const step = Math.sqrt(this.size) * Math.min(1, intervalMs / latencyMs);
+    this.size = Math.max(this.size + step, rate * this.#targetMs * (hasQueue ? CUT : 1));
+  }
+
+  #cut(now: number): void {
+    const { latencyMs, lowestMs, rate } = this.#estimator;
+    const trial = this.#trial ??= { size: this.size, rate, latencyMs: Infinity, failures: 0, cuts: 0 };
+    // The cuts and increases of other clients can keep the latency just above the target for a while.
+    const isTelling = latencyMs > SHARED_QUEUE * this.#targetMs || latencyMs < lowestMs * (1 + NOISE);
+    const isUnchanged = Math.abs(latencyMs - trial.latencyMs) <= latencyMs * NOISE;
+    trial.failures = isTelling && isUnchanged ? trial.failures + 1 : 0;
+    trial.latencyMs = latencyMs;
+    this.#cutAt = now;
+    if (trial.failures < FAILED_CUTS && trial.cuts++ < MAX_CUTS) {
+      this.size = Math.max(1, this.size * CUT * Math.max(this.#targetMs / latencyMs, 1 / SHARED_QUEUE));
+      return;
+    }
+    // The latency is not this client's queue.
+    this.#baseMs = latencyMs;
+    this.size = Math.max(trial.size, trial.rate * latencyMs);
+    this.#trial = undefined;
   }
 }
 
-export function toleratedDelayMs({ timeoutMs, inFlight, work }: Sample, bytes: number): number {
-  const maxMs = work.isTransaction
-    ? MAX_DELAY_MS * Math.min(1, MANY_TRANSACTIONS / inFlight) ** 2
-    : MAX_DELAY_MS;
-  const delayMs = Math.max(Math.min(timeoutMs * DELAY_RATIO, maxMs), MIN_DELAY_MS);
-  return Math.max(delayMs, Math.min(delayMs * bytes / LARGE_BYTES, timeoutMs * MAX_DELAY_RATIO));
-}
-
-/** Small enough for many clients to share a store. */
-export const MIN_WINDOW = 2;
-
-/** The tolerated delay as a fraction of the timeout, which must suffice for a transaction's requests in series. */
-const DELAY_RATIO = 1 / 25;
-const MIN_DELAY_MS = 50;
-const MAX_DELAY_MS = 200;
-/** With more in flight, a shorter queue keeps a store busy, and the transactions in a long one fill the heap. */
-const MANY_TRANSACTIONS = 96;
-/** Above this size, a request may take proportionally longer. */
-const LARGE_BYTES = 32 * 1024;
-/** The limit, as a fraction of the timeout, for the delay of large requests and for `extraMs`. */
-const MAX_DELAY_RATIO = 1 / 5;
-
-const LATE_RESPONSES = 8;
-/** Fewer suffice if the requests in flight have doubled meanwhile. */
-const SURGE_RESPONSES = 3;
-const SHRINK_RATIO = 0.8;
-const BUSY_RATIO = 0.5;
-/** Decreases without an effect, after which the latency becomes the base. */
-const FLAT_STEPS = 3;
-/** The same for a window that was too small to halve. */
-const MAX_FLAT_STEPS = 12;
-const EXTRA_DECAY = 0.75;
-/** Below this load, the window doubles in each round trip. */
-const IDLE_LOAD = 0.4;
-/** Keeps one very late response from dominating the average. */
-const MAX_LOAD = 3;
-/** The weight of the latest sample in a moving average. */
-const WEIGHT = 1 / 8;
-const RELAX_AFTER_MS = 10_000;
+const MIN_OPEN_SIZE = 32;
+/** Requests per millisecond. */
+const ASSUMED_RATE = 0.05;
+const DOUBLING_TIME = 0.04;
+const TARGET = 0.2;
+const MAX_TARGET_MS = 400;
+const CUT = 0.75;
+const SHARED_QUEUE = 2;
+const FAILED_CUTS = 2;
+const MAX_CUTS = 6;
+const MIN_SILENT_REQUESTS = 8;
+const PROBES_PER_BUDGET = 4;
+const QUIET_MS = 1_000;

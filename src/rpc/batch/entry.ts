@@ -6,7 +6,7 @@ import type { HeapEntry } from "../../async/time/deadline_heap.ts";
 import { afterPendingIo } from "../../async/time/pending_io.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
-import type { Slot } from "../admission/lane.ts";
+import type { Permit } from "../admission/lane.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestTrace } from "../attempt_record.ts";
 import type { BatchItem } from "./wire.ts";
@@ -34,7 +34,7 @@ export interface EntryRequest {
   /** Priority in the queue; higher goes first. */
   readonly priority: number;
   readonly trace?: RequestTrace | undefined;
-  readonly permit?: Slot | undefined;
+  readonly permit?: Permit | undefined;
 }
 
 /**
@@ -54,7 +54,7 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
   readonly priority: number;
   readonly startedAt: number;
   readonly trace: RequestTrace | undefined;
-  readonly permit: Slot | undefined;
+  readonly permit: Permit | undefined;
   container: EntryContainer | undefined;
   heapIndex = -1;
   /** Whether it was written to a stream. */

@@ -358,7 +358,7 @@ class AbandonedCommands {
   }
 
   add({ id, deadline, permit }: BatchEntry, now: number): void {
-    const command = { id, heapIndex: -1, work: permit?.isWrite === true ? permit.work : undefined };
+    const command = { id, heapIndex: -1, work: permit?.command.isWrite === true ? permit.work : undefined };
     if (command.work !== undefined) command.work.abandonedWrites++;
     this.#inFlight.set(id, command);
     const expiresAt = Math.min(deadline.at, now + MAX_EXECUTION_MS) + GRACE_MS;

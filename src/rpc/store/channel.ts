@@ -3,7 +3,7 @@
 import { Deadline } from "../../async/time/deadline.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { kindOf, TikvError } from "../../errors.ts";
-import type { Slot } from "../admission/lane.ts";
+import type { Permit } from "../admission/lane.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
   type AmbiguousClose,
@@ -51,7 +51,7 @@ export interface ChannelRequest {
   readonly priority: number;
   readonly forwardedHost: string | undefined;
   readonly trace?: RequestTrace | undefined;
-  readonly permit?: Slot | undefined;
+  readonly permit?: Permit | undefined;
 }
 
 export interface ChannelStats {
@@ -104,7 +104,7 @@ export class StoreChannel implements StreamPoolOwner {
     const isBatched = command.batchTag !== undefined && this.#deps.limits.maxBatchSize > 0 &&
       !command.quirks.isUnary && !this.#unaryOnlyCommands.has(command.name);
     const pool = isBatched && !this.#isBatchUnsupported ? this.#selectPool(request, size) : undefined;
-    request.permit?.enterChannel();
+    if (request.permit !== undefined) request.permit.isInChannel = true;
     if (pool === undefined) return this.#sendUnary(request);
     return new Promise((resolve, reject) => pool.submit(request, resolve, reject));
   }
@@ -183,7 +183,7 @@ export class StoreChannel implements StreamPoolOwner {
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     const { trace } = entry;
-    entry.permit?.settle(isError, outcome, entry.responseBytes);
+    entry.permit?.settle(isError, outcome);
     if (!isRecorded(this.#deps, trace)) return;
     const { command, context, body, plain, startedAt, responseBytes } = entry;
     const sentBytes = context.length + body.length;
@@ -331,7 +331,7 @@ export class StoreChannel implements StreamPoolOwner {
       throw error;
     } finally {
       this.#pendingUnary.delete(pendingRequest);
-      permit?.settle(isError, outcome, received.bytes);
+      permit?.settle(isError, outcome);
       if (needsRecord) {
         recordAttempt({
           ...pendingRequest,

@@ -12,7 +12,7 @@ import type { DialTimes } from "../../observe/dial_times.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
 import type { Admission } from "../admission/admission.ts";
-import type { Slot } from "../admission/lane.ts";
+import type { Permit } from "../admission/lane.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
@@ -94,7 +94,7 @@ export interface StoreCallOptions extends RequestTrace {
   /** The target region, for capability checks that cover all of its replicas. */
   readonly region?: Replicas | undefined;
   /** The request's place in the congestion window. The channel settles it, if the request gets that far. */
-  readonly permit?: Slot | undefined;
+  readonly permit?: Permit | undefined;
 }
 
 /** Sends commands to store addresses. Region routing and retries belong to `region/`. */

@@ -491,6 +491,7 @@ export interface ClientOptions {
   readonly overloadThreshold?: number | undefined;
   readonly compression?: "none" | "gzip" | undefined;
   readonly maxInFlightRequests?: number | undefined;
+  readonly admissionControl?: boolean | undefined;
   readonly maxPendingCalls?: number | undefined;
   readonly regionConcurrency?: number | undefined;
   readonly maxConcurrentParts?: number | undefined;

@@ -95,6 +95,8 @@ test("[CFG-001] [RPC-002] a busy client uses up to connectionsPerStore connectio
   for (const connectionsPerStore of [1, 3]) {
     await using fixture = await start({ connectionsPerStore });
     fixture.cluster.faults.add({ method: "RawGet" }, fault.delay(5));
+    // Admission control sends a large burst at once only after a smaller one.
+    await getMany(fixture, 300);
     // A connection is full with 1,024 requests.
     await getMany(fixture, 2_100);
     const connectionIndexes = fixture.wire.filter(({ path }) => path.endsWith("/BatchCommands")).map((

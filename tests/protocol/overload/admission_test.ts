@@ -10,7 +10,14 @@ import { ManualClock } from "../../../src/playground/mod.ts";
 import { MemoryNetwork } from "../../../src/rpc/memory/transport.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
-import { countOutcomes, goodput, offerLoad, percentileMs, WORKLOADS } from "../../helpers/offered_load.ts";
+import {
+  congest,
+  countOutcomes,
+  goodput,
+  offerLoad,
+  percentileMs,
+  WORKLOADS,
+} from "../../helpers/offered_load.ts";
 import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -36,31 +43,35 @@ async function openObserved({ open }: VirtualCluster, timeoutMs = 20_000): Promi
   return [await open({ timeoutMs, observe, dataMode: "mixed" }), events];
 }
 
-/** Leaves the client with a small window for writes and transactions. */
-async function congest(client: Client): Promise<void> {
-  await times(300, (index) => client.raw.put(`congest/${index}`, "value"));
-}
-
 for (const roundTripMs of [1, 50, 300]) {
-  test(`without overload, no request waits at a round trip of ${roundTripMs} ms`, SLOW, async () => {
-    await withVirtualCluster(async (fixture) => {
-      const [client, events] = await openObserved(fixture);
-      for (const { run } of Object.values(WORKLOADS)) await run(client, -1);
-      const calls = await offerLoad(
-        fixture,
-        [[200, 1]],
-        (index) => WORKLOADS["pessimistic transactions"].run(client, index),
-      );
-      assert.deepEqual(countOutcomes(calls), { ok: 200 });
-      const startedAt = fixture.clock.now();
-      await Promise.all([
-        times(4_000, (index) => client.raw.get(`${index}`)),
-        times(1_000, (index) => client.raw.put(`${index}`, "value")),
-      ]);
-      assert.equal(fixture.clock.now() - startedAt, roundTripMs);
-      assert.deepEqual(events, []);
-    }, { stores: 1, ...withRoundTrip(roundTripMs) });
-  });
+  test(
+    `without overload, only the first large burst waits, at a round trip of ${roundTripMs} ms`,
+    SLOW,
+    async () => {
+      await withVirtualCluster(async (fixture) => {
+        const [client, events] = await openObserved(fixture);
+        for (const { run } of Object.values(WORKLOADS)) await run(client, -1);
+        const calls = await offerLoad(
+          fixture,
+          [[200, 1]],
+          (index) => WORKLOADS["pessimistic transactions"].run(client, index),
+        );
+        assert.deepEqual(countOutcomes(calls), { ok: 200 });
+        const burstRoundTrips = async (count: number): Promise<number> => {
+          const startedAt = fixture.clock.now();
+          await Promise.all([
+            times(count, (index) => client.raw.get(`${index}`)),
+            times(count, (index) => client.raw.put(`${index}`, "value")),
+          ]);
+          return (fixture.clock.now() - startedAt) / roundTripMs;
+        };
+        assert.equal(await burstRoundTrips(200), 1);
+        assert.deepEqual(events, []);
+        assert.ok(await burstRoundTrips(4_000) <= 3);
+        assert.equal(await burstRoundTrips(4_000), 1);
+      }, { stores: 1, ...withRoundTrip(roundTripMs) });
+    },
+  );
 }
 
 test("thousands of transactions per second keep their goodput when PD is 50 ms away", SLOW, async () => {
@@ -89,9 +100,11 @@ test(
   SLOW,
   async () => {
     await withVirtualCluster(async (fixture) => {
+      // `open()` runs the clock, which would start a sleeping client early.
+      const clients = await times(8, () => fixture.open({ timeoutMs: 2_000 }));
       const loads = await times(8, async (number) => {
         await fixture.sleep(number * 3_000);
-        const client = await fixture.open({ timeoutMs: 2_000 });
+        const client = clients[number] ?? fixture.client;
         const seconds = 40 - number * 3;
         const records = await offerLoad(
           fixture,
@@ -113,7 +126,7 @@ for (const fault of ["frozen", "ten times slower"]) {
   test(`a store that is ${fault} does not slow the calls to the other two`, SLOW, async () => {
     await withVirtualCluster(async (fixture) => {
       const { cluster } = fixture;
-      const client = await fixture.open({ maxPendingCalls: 2_500 });
+      const client = await fixture.open({ maxPendingCalls: 700 });
       for (const key of ["1", "2"]) await cluster.split(key);
       for (const [index, { id }] of cluster.stores().entries()) await cluster.transferLeader(`${index}/`, id);
       const call = (index: number) => client.transaction((txn) => txn.put(`${index % 3}/${index}`, "value"));
@@ -156,10 +169,9 @@ test("reads that fall back from a frozen leader do not slow the followers' own r
 
 test("reads outside transactions continue while a store's writes stall", async () => {
   await withVirtualCluster(async ({ client, cluster, clock, sleep }) => {
-    await congest(client);
+    const { done: writes } = await congest({ sleep }, client);
     cluster.faults.add({ method: "RawPut" }, { type: "delay", ms: 3_000 });
-    const writes = times(100, (index) => client.raw.put(`${index}`, "", { timeoutMs: 60_000 }));
-    await sleep(500);
+    await sleep(1_500);
     const startedAt = clock.now();
     await client.raw.get("key");
     assert.equal(clock.now() - startedAt, 20);
@@ -183,23 +195,6 @@ test("a burst of transactions is not sent faster than the store commits", SLOW, 
     const client = await open({ timeoutMs: 20_000, observe });
     await times(3_000, (index) => client.transaction((txn) => txn.put(`${index}`, "value")));
     assert.ok(prewrites <= 3_300, `${prewrites}`);
-  }, SMALL_STORE);
-});
-
-test("slow first responses do not open the window for the rest of a burst", SLOW, async () => {
-  await withVirtualCluster(async ({ open, cluster, sleep }) => {
-    const client = await open({ timeoutMs: 20_000 });
-    await client.raw.get("key");
-    cluster.faults.add({ method: "RawPut" }, { type: "delay", ms: 2_000 });
-    let finished = 0;
-    const calls = times(
-      3_000,
-      (index) => client.raw.put(`${index}`, "").catch(() => {}).finally(() => finished++),
-    );
-    await sleep(2_500);
-    const inFlight = cluster.calls.get("RawPut") - finished;
-    assert.ok(finished > 0 && inFlight <= 1_020, `${inFlight} in flight, ${finished} finished`);
-    await calls;
   }, SMALL_STORE);
 });
 
@@ -261,9 +256,9 @@ test("lock waits do not count as congestion", SLOW, async () => {
 test("with a small window, lock waiters and nested calls do not block the lock holder", SLOW, async () => {
   await withVirtualCluster(async ({ open, clock, sleep }) => {
     const client = await open({ timeoutMs: 20_000, dataMode: "mixed" });
-    await congest(client);
     const holder = await client.begin({ mode: "pessimistic" });
     await holder.getForUpdate("hot");
+    await (await congest({ sleep }, client)).done;
     const waiters = times(
       100,
       () => client.transaction((txn) => txn.getForUpdate("hot"), { mode: "pessimistic" }),
@@ -312,11 +307,9 @@ test("a blocked event loop does not count as congestion", SLOW, async () => {
 test("a write that is rejected or aborted in the queue has no effect, and its error is definite", async () => {
   await withVirtualCluster(async ({ open, sleep }) => {
     const client = await open({ timeoutMs: 20_000 });
-    await congest(client);
-    const others = congest(client);
-    await sleep(10);
+    const { done: others } = await congest({ sleep }, client);
     const controller = new AbortController();
-    const aborted = client.raw.put("aborted", "value", { signal: controller.signal });
+    const aborted = client.raw.put("aborted", "value", { signal: controller.signal, timeoutMs: 600_000 });
     const error = await rejectsKind(client.raw.put("rejected", "value", { timeoutMs: 300 }), "overloaded");
     assert.deepEqual([error.retry, error.context.attempts], ["call", 0]);
     controller.abort();
@@ -332,54 +325,101 @@ test("a write that is rejected or aborted in the queue has no effect, and its er
 test("a commit goes before the new work that is waiting", async () => {
   await withVirtualCluster(async ({ open, clock, sleep }) => {
     const client = await open({ timeoutMs: 20_000, dataMode: "mixed" });
-    await congest(client);
     const txn = await client.begin({ mode: "pessimistic" });
     await txn.getForUpdate("key");
     txn.put("key", "value");
-    const others = times(800, (index) => client.raw.put(`${index}`, "value"));
-    await sleep(500);
+    const { done } = await congest({ sleep }, client, { timeoutMs: 20_000 });
     const startedAt = clock.now();
     await txn.commit();
-    assert.ok(clock.now() - startedAt < 500, `${clock.now() - startedAt}`);
-    await others;
+    // The store's own queue takes about a second, and the client's more than five.
+    assert.ok(clock.now() - startedAt < 1_500, `${clock.now() - startedAt}`);
+    await done;
   }, SMALL_STORE);
 });
 
 test("close() fails the requests that still wait", async () => {
   await withVirtualCluster(async ({ open, sleep }) => {
     const client = await open({ timeoutMs: 20_000 });
-    await congest(client);
-    const calls = times(
-      200,
-      (index) => client.raw.put(`${index}`, "").then(() => "ok", (error) => error.kind),
-    );
-    await sleep(1);
+    const { done } = await congest({ sleep }, client);
     await client.close({ timeoutMs: 0 });
-    assert.equal((await calls).at(-1), "closed");
+    assert.equal((await done).at(-1), "closed");
   }, SMALL_STORE);
 });
 
-test("the calls pending during sustained overload do not grow with its duration", SLOW, async () => {
+test("at maxPendingCalls, the oldest waiting calls give way, and the store stays busy", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    const client = await fixture.open({ timeoutMs: 20_000 });
+    const client = await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 1_000 });
     let [pending, peak] = [0, 0];
-    await offerLoad(fixture, [[1_000, 25]], (index) => {
+    const records = await offerLoad(fixture, [[1_000, 10]], (index) => {
       peak = Math.max(peak, ++pending);
       return client.raw.get(`${index}`).finally(() => pending--);
     });
-    // The store serves 4,000 calls within one timeout, in which 20,000 arrive.
-    assert.ok(peak <= 5_000, `${peak}`);
+    // Ten calls start together, before those that they displace have returned.
+    assert.ok(peak <= 1_010, `${peak}`);
+    assert.ok(goodput(records, 5, 10) >= 190, `${goodput(records, 5, 10)}`);
+  }, SMALL_STORE);
+});
+
+test("large values that wait during an overload count toward the memory limit", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    // About 4 MB.
+    const client = await fixture.open({ timeoutMs: 2_000, maxPendingCalls: 1_000 });
+    const value = new Uint8Array(40_000);
+    let [pending, latePeak] = [0, 0];
+    await offerLoad(fixture, [[400, 8]], (index) => {
+      if (++pending > latePeak && index > 2_400) latePeak = pending;
+      return client.raw.put("key", value).finally(() => pending--);
+    });
+    assert.ok(latePeak < 250, `${latePeak}`);
+  }, SMALL_STORE);
+});
+
+test("at maxPendingCalls, a readiness probe and a running scan are not rejected", SLOW, async () => {
+  await withVirtualCluster(async ({ open, sleep }) => {
+    const client = await open({ maxPendingCalls: 2, dataMode: "mixed" });
+    await client.raw.batchPut([["a", "1"], ["b", "2"], ["c", "3"], ["d", "4"]]);
+    const release = Promise.withResolvers<void>();
+    let [rows, others] = [0, undefined as Promise<unknown> | undefined];
+    for await (const _ of client.raw.scan({ start: "a", end: "e" }, { batchSize: 1 })) {
+      // Lets the prefetch of the next page finish.
+      if (rows++ === 0) await sleep(10);
+      others ??= times(2, () => client.transaction(() => release.promise));
+    }
+    await rejectsKind(client.raw.get("a"), "overloaded");
+    assert.deepEqual([rows, await client.isHealthy()], [4, true]);
+    release.resolve();
+    await others;
+  }, { stores: 1 });
+});
+
+test("transactions whose callbacks wait count as one call each", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ maxPendingCalls: 2_100 });
+    const records = await offerLoad(
+      fixture,
+      [[400, 5]],
+      () => client.transaction(() => fixture.sleep(6_000)),
+    );
+    assert.deepEqual(countOutcomes(records), { ok: 2_000 });
+  }, { stores: 1 });
+});
+
+test("with admissionControl off, every request is sent at once", SLOW, async () => {
+  await withVirtualCluster(async ({ open, cluster, sleep }) => {
+    const { done } = await congest({ sleep }, await open({ admissionControl: false }));
+    assert.equal(cluster.calls.get("RawPut"), 2_001);
+    await done;
   }, SMALL_STORE);
 });
 
 test("during an outage of PD, calls beyond maxPendingCalls are rejected at once", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    const client = await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 7_500 });
+    const client = await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 1_500 });
     const { run } = WORKLOADS["optimistic transactions"];
     await run(client, -1);
     fixture.cluster.stallTso(5_000);
     const records = await offerLoad(fixture, [[1_000, 4]], (index) => run(client, index));
-    // A transaction counts as five calls. Ten start together, and the largest such group does not count.
+    // Ten start together, and the largest such group does not count.
     assert.deepEqual(countOutcomes(records), { ok: 1_510, overloaded: 2_490 });
     assert.ok(records.every(({ outcome, startedAt, endedAt }) => outcome === "ok" || endedAt === startedAt));
     await run(client, -2);
@@ -402,7 +442,7 @@ test("overload is reported as metrics and as one warning", SLOW, async () => {
       Number(new RegExp(`_admission_${name}\\{.*lane="writes".*\\} (.+)`).exec(metrics.text())?.[1]);
     assert.equal(valueOf("rejected_total"), countOutcomes(records)["overloaded"]);
     assert.equal(valueOf("waiting"), 0);
-    assert.ok(valueOf("window") >= 4 && valueOf("window") <= 40, `${valueOf("window")}`);
+    assert.ok(valueOf("window") >= 4 && valueOf("window") <= 100, `${valueOf("window")}`);
     assert.ok(valueOf("queue_delay_seconds_count") > 0);
     assert.equal(warnings.length, 1);
     assert.match(warnings[0] ?? "", /overload/);

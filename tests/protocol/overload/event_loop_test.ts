@@ -3,6 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { types } from "node:util";
 import type { Client, ClientOptions } from "../../../mod.ts";
 import type { Clock } from "../../../src/async/time/clock.ts";
 import { kindOf, TikvError } from "../../../src/errors.ts";
@@ -48,7 +49,7 @@ test("a burst of transactions finishes although starting them takes longer than 
   timeout: 300_000,
 }, async () => {
   await withVirtualCluster(async (fixture) => {
-    const client = await openWithTurns(fixture, 20, { timeoutMs: 1_000 });
+    const client = await openWithTurns(fixture, 60, { timeoutMs: 1_000 });
     const startedAt = fixture.clock.now();
     await Promise.all(Array.from({ length: 12_000 }, () => client.transaction((txn) => txn.get("key"))));
     assert.ok(fixture.clock.now() - startedAt > 1_000);
@@ -71,6 +72,10 @@ test("of many calls that are rejected at once, each has its own error and is obs
     for (const error of errors) {
       assert.ok(error instanceof TikvError && error.kind === "overloaded" && error.retry === "call");
       assert.match(error.message, /"maxPendingCalls" \(1\)/);
+      assert.ok(types.isNativeError(error));
+      assert.equal(structuredClone(error).message, error.message);
+      // Bun gives an error without frames no `stack`.
+      assert.ok(error.stack === undefined || error.stack.includes(error.message));
     }
   });
 });

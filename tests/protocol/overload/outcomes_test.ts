@@ -3,9 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Client } from "../../../mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
-import { offerLoad } from "../../helpers/offered_load.ts";
+import { congest, offerLoad } from "../../helpers/offered_load.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -13,10 +12,6 @@ const CAPACITY = { serviceMs: 20, concurrency: 4 };
 
 function times<T>(count: number, call: (index: number) => Promise<T>): Promise<T[]> {
   return Promise.all(Array.from({ length: count }, (_, index) => call(index)));
-}
-
-function congest(client: Client): Promise<unknown> {
-  return times(300, (index) => client.raw.put(`a/${index}`, "value"));
 }
 
 for (const method of ["RawBatchPut", "RawBatchDelete"] as const) {
@@ -28,10 +23,7 @@ for (const method of ["RawBatchPut", "RawBatchDelete"] as const) {
       }
       const client = await open({ timeoutMs: 20_000 });
       await client.raw.put("z", "old");
-      await congest(client);
-      cluster.faults.add({ method: "RawPut" }, { type: "delay", ms: 1_000 });
-      const others = congest(client);
-      await sleep(10);
+      const { done: others } = await congest({ sleep }, client);
       cluster.faults.add({ method }, { type: "delay", ms: 1_000 });
       const options = { timeoutMs: 300 };
       const write = method === "RawBatchPut"
@@ -98,7 +90,7 @@ test("near maxPendingCalls, a write whose response was lost is still retried", S
     const client = await open({ timeoutMs: 20_000, maxPendingCalls: 100 });
     await client.transaction((txn) => txn.put("first", "value"));
     const release = Promise.withResolvers<void>();
-    const others = times(17, () => client.transaction(() => release.promise));
+    const others = times(85, () => client.transaction(() => release.promise));
     cluster.faults.add({ method: "KvPrewrite" }, { type: "cut", isExecuted: true });
     const call = client.transaction((txn) => txn.put("key", "value")).then(() => "ok", (error) => error.kind);
     await sleep(2_000);

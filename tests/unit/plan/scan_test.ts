@@ -7,11 +7,11 @@ import { contains, type KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { resolveSettings } from "../../../src/config/settings.ts";
 import { TikvError } from "../../../src/errors.ts";
-import { PublicCall } from "../../../src/observe/lifecycle.ts";
+import { runOperation } from "../../../src/observe/lifecycle.ts";
 import {
   type LoadPage,
-  nestedPageCall,
   type PageRequest,
+  runNestedPage,
   type ScanContext,
   scanPages,
 } from "../../../src/plan/scan.ts";
@@ -76,12 +76,13 @@ function createTable(
       pageBytes: 1024 * 1024,
       regions,
       signal: undefined,
-      nextCall: (signal) =>
-        nestedPageCall(
+      runPage: (signal, load) =>
+        runNestedPage(
           new Operation("scan", {
             deadline: Deadline.after(clock, 1_000, signal),
             environment: { clock, random: new SeededRandom(1) },
           }),
+          load,
         ),
       ...options,
     });
@@ -234,7 +235,7 @@ test("scanning from a different Cloudflare Workers request fails with a misuse e
   });
   const start = { name: "scan", options: undefined, defaults: {} };
   const pages = table.scan({
-    nextCall: () => new PublicCall({ settings, running: inFlightCalls, isAdmitted: true }, start),
+    runPage: (_, load) => runOperation({ settings, running: inFlightCalls, isAdmitted: true }, start, load),
   });
   await assert.rejects(drain(pages), (error) => TikvError.is(error) && error.context.operation === "scan");
   assert.deepEqual([reported, inFlightCalls.size, table.requests], [["misuse"], 0, []]);

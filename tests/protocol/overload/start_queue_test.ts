@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that could only wait do so before they start. In virtual time.
+// While every store is shedding, transactions wait before they start. In virtual time.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,35 +7,42 @@ import type { Client } from "../../../mod.ts";
 import type { TracerLike } from "../../../src/observe/tracer.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { countOutcomes, goodput, offerLoad, recoverySeconds } from "../../helpers/offered_load.ts";
-import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
 /** A store that serves 1,000 requests per second. */
 const storeCapacity = { serviceMs: 20, concurrency: 20 };
 
-/** Runs read-only transactions, and records how many callbacks run at the same time. */
-function readers(client: Client): { read: (key: unknown) => Promise<void>; peak: () => number } {
-  let [running, peak] = [0, 0];
-  const read = (key: unknown): Promise<void> =>
-    client.transaction(async (txn) => {
-      peak = Math.max(peak, ++running);
-      await txn.get(`${key}`).finally(() => running--);
-    });
-  return { read, peak: () => peak };
+const SMALL_STORE = { stores: 1, storeCapacity: { serviceMs: 20, concurrency: 4 } };
+
+/** Overloads the store, and returns once transactions wait to start. */
+async function overload(
+  fixture: VirtualCluster,
+  client: Client,
+): Promise<{ readonly done: Promise<unknown> }> {
+  const read = (index: number) => client.transaction((txn) => txn.get(`${index}`), { timeoutMs: 2_000 });
+  await read(-1);
+  const done = offerLoad(fixture, [[2_000, 3]], read);
+  await fixture.sleep(1_005);
+  return { done };
+}
+
+/** Runs read-only transactions. */
+function reader(client: Client): (key: unknown) => Promise<unknown> {
+  return (key) => client.transaction((txn) => txn.get(`${key}`));
 }
 
 test("a stream of transactions that the store can finish in time is not rejected", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    const { read, peak } = readers(await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 20_000 }));
+    const read = reader(await fixture.open({ timeoutMs: 20_000, maxPendingCalls: 20_000 }));
     await read("first");
     assert.deepEqual(countOutcomes(await offerLoad(fixture, [[5_000, 2]], read)), { ok: 10_000 });
-    assert.ok(peak() < 2_500, `${peak()}`);
   }, { stores: 1, storeCapacity });
 });
 
 test("a long stream above the store's capacity is not rejected if it can finish in time", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    const read = reader(await fixture.open({ timeoutMs: 20_000 }));
     await read("first");
     assert.deepEqual(countOutcomes(await offerLoad(fixture, [[2_500, 6]], read)), { ok: 15_000 });
   }, { stores: 1, storeCapacity });
@@ -43,7 +50,7 @@ test("a long stream above the store's capacity is not rejected if it can finish 
 
 test("the first few starts after a standstill are not taken for the store's capacity", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    const read = reader(await fixture.open({ timeoutMs: 20_000 }));
     await read("first");
     assert.deepEqual(countOutcomes(await offerLoad(fixture, [[12_000, 1.5]], read)), { ok: 18_000 });
   }, { stores: 1, storeCapacity });
@@ -51,53 +58,34 @@ test("the first few starts after a standstill are not taken for the store's capa
 
 test("transactions outlast a pause of PD that is well within their timeout", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
-    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    const read = reader(await fixture.open({ timeoutMs: 20_000 }));
     await read("first");
     fixture.cluster.stallTso(8_000);
     assert.deepEqual(countOutcomes(await offerLoad(fixture, [[1_200, 8]], read)), { ok: 9_600 });
   }, { stores: 1 });
 });
 
-test("during a sustained overload, the excess is rejected without running its callback", SLOW, async () => {
-  await withVirtualCluster(async (fixture) => {
-    let [rejected, unstarted] = [0, 0];
-    const client = await fixture.open({
-      timeoutMs: 20_000,
-      observe: (event) => {
-        if (event.type !== "admission") return;
-        rejected += event.rejected;
-        if (event.address === "") unstarted += event.rejected;
-      },
-    });
-    const { read, peak } = readers(client);
-    await read("first");
-    let [pending, latePeak] = [0, 0];
-    const records = await offerLoad(fixture, [[3_000, 10], [500, 5]], (index) => {
-      if (++pending > latePeak && index > 20_000) latePeak = pending;
-      return read(index).finally(() => pending--);
-    });
-    assert.ok(peak() < 1_500, `${peak()} callbacks`);
-    assert.ok(latePeak < 12_000, `${latePeak} pending`);
-    assert.ok(goodput(records, 5, 10) >= 950, `${goodput(records, 5, 10)}`);
-    assert.ok(recoverySeconds(records, 10) <= 1, `${recoverySeconds(records, 10)}`);
-    assert.equal(rejected, countOutcomes(records)["overloaded"]);
-    // A few start near their deadline, and expire in the store's queue.
-    assert.ok(unstarted > 0.95 * rejected, `${unstarted} of ${rejected}`);
-  }, { stores: 1, storeCapacity });
-});
-
-test("the backlog is shed although maxPendingCalls keeps it from growing", SLOW, async () => {
-  await withVirtualCluster(async (fixture) => {
-    const client = await fixture.open({ timeoutMs: 60_000, maxPendingCalls: 20_000 });
-    const { read } = readers(client);
-    let [pending, pendingAtEnd] = [0, 0];
-    await offerLoad(fixture, [[20_000, 2.5]], (index) => {
-      pendingAtEnd = ++pending;
-      return read(index).finally(() => pending--);
-    });
-    assert.ok(pendingAtEnd < 15_000, `${pendingAtEnd}`);
-  }, { stores: 1, storeCapacity });
-});
+// The reason for the start queue: without it, every callback runs, and no call is rejected before it starts.
+test(
+  "during a sustained overload, most of the excess is rejected without running its callback",
+  SLOW,
+  async () => {
+    await withVirtualCluster(async (fixture) => {
+      let [rejected, callbacks] = [0, 0];
+      const client = await fixture.open({
+        timeoutMs: 2_000,
+        observe: (event) => void (event.type === "admission" && (rejected += event.rejected)),
+      });
+      const read = (index: number) => client.transaction((txn) => (callbacks++, txn.get(`${index}`)));
+      await read(-1);
+      const records = await offerLoad(fixture, [[2_000, 10], [100, 5]], read);
+      assert.ok(callbacks < records.length / 3, `${callbacks} callbacks`);
+      assert.ok(goodput(records, 5, 10) >= 190, `${goodput(records, 5, 10)}`);
+      assert.ok(recoverySeconds(records, 10) <= 1, `${recoverySeconds(records, 10)}`);
+      assert.equal(rejected, countOutcomes(records)["overloaded"]);
+    }, SMALL_STORE);
+  },
+);
 
 test("a queue at one store does not delay the first transaction on another", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
@@ -106,7 +94,7 @@ test("a queue at one store does not delay the first transaction on another", SLO
     for (const [index, { id }] of cluster.stores().slice(0, 2).entries()) {
       await cluster.transferLeader(index === 0 ? "a" : "z", id);
     }
-    const { read } = readers(await fixture.open({ timeoutMs: 20_000 }));
+    const read = reader(await fixture.open({ timeoutMs: 20_000 }));
     const load = offerLoad(fixture, [[4_000, 1]], (index) => read(`a/${index}`));
     await fixture.sleep(990);
     const startedAt = clock.now();
@@ -117,29 +105,28 @@ test("a queue at one store does not delay the first transaction on another", SLO
 });
 
 test("a transaction that waits to start ends with its signal, its timeout or the client", SLOW, async () => {
-  await withVirtualCluster(async ({ open, cluster, sleep }) => {
-    const client = await open({ timeoutMs: 20_000 });
-    const { read } = readers(client);
-    await read("first");
-    cluster.stallTso(10_000);
-    const others = Promise.allSettled(Array.from({ length: 4_096 }, (_, index) => read(index)));
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open();
+    const { done } = await overload(fixture, client);
     const unreachable = (): never => assert.fail("the callback ran");
     const controller = new AbortController();
-    const aborted = client.transaction(unreachable, { signal: controller.signal });
-    const closed = rejectsKind(client.transaction(unreachable), "closed");
-    const error = await rejectsKind(client.transaction(unreachable, { timeoutMs: 400 }), "overloaded");
-    assert.match(error.message, /4096 others are waiting for a timestamp from PD/);
+    const aborted = client.transaction(unreachable, { priority: "low", signal: controller.signal });
+    const closed = rejectsKind(client.transaction(unreachable, { priority: "low" }), "closed");
+    const error = await rejectsKind(
+      client.transaction(unreachable, { priority: "low", timeoutMs: 400 }),
+      "overloaded",
+    );
+    assert.match(error.message, /every store is overloaded/);
     assert.equal(error.retry, "call");
     controller.abort();
     await assert.rejects(aborted, (reason) => reason === controller.signal.reason);
-    await sleep(1);
     await client.close({ timeoutMs: 0 });
-    await Promise.all([closed, others]);
-  }, { stores: 1 });
+    await Promise.all([closed, done]);
+  }, SMALL_STORE);
 });
 
 test("the span and the error of a transaction that cannot start include its wait", SLOW, async () => {
-  await withVirtualCluster(async ({ open, cluster }) => {
+  await withVirtualCluster(async (fixture) => {
     const failedSpansMs: number[] = [];
     const tracer: TracerLike = {
       startSpan: (_, { startTime = NaN } = {}) => {
@@ -151,26 +138,24 @@ test("the span and the error of a transaction that cannot start include its wait
       },
     };
     for (const options of [{}, { tracer }]) {
-      const client = await open(options);
-      await client.transaction(() => {});
-      cluster.stallTso(1_000);
-      const others = Array.from({ length: 4_096 }, () => client.transaction(() => {}));
+      const client = await fixture.open(options);
+      const { done } = await overload(fixture, client);
       const { context, stack } = await rejectsKind(
-        client.transaction(() => {}, { timeoutMs: 400 }),
+        client.transaction(() => {}, { priority: "low", timeoutMs: 400 }),
         "overloaded",
       );
       assert.doesNotMatch(`${stack}`, /deadline_timer/);
-      assert.deepEqual([context.operation, context.attempts, context.elapsedMs], ["transaction", 0, 295]);
-      await Promise.all(others);
+      assert.deepEqual([context.operation, context.attempts, context.elapsedMs], ["transaction", 0, 395]);
+      assert.deepEqual(failedSpansMs.filter((ms) => ms < 1_000), "tracer" in options ? [395] : []);
+      await done;
     }
-    assert.deepEqual(failedSpansMs, [295]);
-  }, { stores: 1 });
+  }, SMALL_STORE);
 });
 
 test("transactions that fail to get a timestamp make room for others", SLOW, async () => {
   await withVirtualCluster(async ({ open, cluster, sleep }) => {
     const client = await open({ timeoutMs: 500 });
-    const { read } = readers(client);
+    const read = reader(client);
     await read("first");
     cluster.stallTso(1_000);
     const results = await Promise.allSettled(Array.from({ length: 4_200 }, (_, index) => read(index)));

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+// Delays the start of `client.transaction()` while every store is shedding. A transaction that is rejected here
+// has taken no timestamp and run no callback, so it costs a small part of the memory and CPU time of one that is
+// rejected at a store. Its store is not known yet, so a single store that keeps up lets all transactions start.
+
+import type { Deadline } from "../../async/time/deadline.ts";
+import { type ErrorKind, TikvError } from "../../errors.ts";
+import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, Waiter } from "./queue.ts";
+
+export interface StartQueueDeps extends QueueDeps {
+  readonly isEveryStoreShedding: () => boolean;
+}
+
+export class StartQueue implements Outlet<Waiter> {
+  readonly labels = { address: "", lane: "writes" } as const;
+  readonly windowSize = undefined;
+  readonly queue: AdmissionQueue<Waiter>;
+  readonly #deps: StartQueueDeps;
+  /** How many transactions may start while every store is shedding. */
+  #credit = 0;
+
+  constructor(deps: StartQueueDeps) {
+    this.#deps = deps;
+    this.queue = new AdmissionQueue(this, deps);
+  }
+
+  /** Returns a promise if the transaction must wait. */
+  enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined {
+    if (this.queue.length === 0 && !this.#deps.isEveryStoreShedding()) {
+      this.#credit = 0;
+      return undefined;
+    }
+    const { startedAt, at: expiresAt, token: signal } = deadline;
+    const waiter = new Waiter({ rank: rankOf(priority), startedAt, expiresAt, signal, bytes: 0 });
+    return new Promise((resolve, reject) => {
+      this.queue.add(waiter, startedAt, (error) => {
+        if (error === undefined) resolve();
+        else reject(deadline.isAborted ? deadline.signal?.reason : error);
+      });
+    });
+  }
+
+  /** Called when a request has left a store's queue. `isStart` if a transaction has sent its first. */
+  onProgress(isStart: boolean): void {
+    if (this.queue.length === 0) return;
+    if (isStart) this.#credit += STARTS_PER_ADMISSION;
+    this.queue.dispatch(this.#deps.clock.now());
+  }
+
+  nextPassAt(): number {
+    return this.#credit >= 1 || !this.#deps.isEveryStoreShedding() ? -Infinity : Infinity;
+  }
+
+  /** It holds transactions only while there are too many. */
+  drainMs(): number {
+    return Infinity;
+  }
+
+  neededMs(): number {
+    return 0;
+  }
+
+  pass(): void {
+    this.#credit = Math.max(0, this.#credit - 1);
+  }
+
+  error({ startedAt }: Waiter, kind: ErrorKind, reason?: string): TikvError {
+    reason ??= `every store is overloaded, and ${this.queue.length} others are waiting`;
+    const message = `Cannot start the transaction: ${reason}`;
+    const context = {
+      operation: "transaction",
+      attempts: 0,
+      elapsedMs: Math.round(this.#deps.clock.now() - startedAt),
+    };
+    return kind === "overloaded"
+      ? this.#deps.calls.rejections.createError(message, context)
+      : new TikvError(kind, message, { context });
+  }
+}
+
+const STARTS_PER_ADMISSION = 1.25;

@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+// Runs a fixed sample of scenes with admission control on and off. `main.ts` runs any others.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { findBreaches } from "./contract.ts";
+import { runScene } from "./run.ts";
+import { drawScene } from "./scene.ts";
+import { describeComparison } from "./timeline.ts";
+
+const SLOW = { timeout: 300_000 };
+const SEEDS = 4;
+
+for (let seed = 1; seed <= SEEDS; seed++) {
+  const scene = drawScene(seed);
+  test(`scene ${seed} (${scene.theme}) keeps the contract`, SLOW, async () => {
+    const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
+    const breaches = findBreaches(comparison);
+    assert.deepEqual(breaches, [], `${JSON.stringify(breaches)}\n${describeComparison(comparison)}`);
+  });
+}
+
+test("the checker finds harm, and a collapse", SLOW, async () => {
+  const scene = drawScene(1);
+  const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
+  const rules = new Set(findBreaches({ scene, on: off, off: on }).map(({ rule }) => rule));
+  assert.ok(rules.has(1) && rules.has(4), `${[...rules]}`);
+});
