@@ -31,7 +31,10 @@ async function record(
     let isArmed = losesLock;
     const interceptor: Interceptor = async (call, next) => {
       const { mutations } = call.request as PessimisticLockBody;
-      if (isArmed && call.method === "KvPessimisticLock" && mutations.some(({ key }) => utf8Decode(key).endsWith("z"))) {
+      if (
+        isArmed && call.method === "KvPessimisticLock" &&
+        mutations.some(({ key }) => utf8Decode(key).endsWith("z"))
+      ) {
         isArmed = false;
         sim.cluster.losePessimisticLocks("a");
         await interfere();

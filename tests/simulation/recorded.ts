@@ -39,7 +39,14 @@ type FailureKind = (typeof FAILURE_KINDS)[number];
 
 const EXPECTED_KINDS: ReadonlySet<string> = new Set(FAILURE_KINDS);
 
-export type Outcome = "committed" | "undetermined" | "crashed" | "canceled" | "refused" | "protocol" | FailureKind;
+export type Outcome =
+  | "committed"
+  | "undetermined"
+  | "crashed"
+  | "canceled"
+  | "refused"
+  | "protocol"
+  | FailureKind;
 
 /** Records the reads of a snapshot or transaction. */
 export class RecordedReads {

@@ -119,6 +119,7 @@ export const CONTENTS: readonly Chapter[] = [
         "tests",
         "real-tikv",
         "architecture",
+        "admission",
         "style",
         "transport",
         "playground-format",
