@@ -9,6 +9,7 @@ import { runDetached } from "../async/context.ts";
 import { CallLimit } from "../async/operation/call_limit.ts";
 import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Canceler } from "../async/sync/canceler.ts";
+import { SharedTimers } from "../async/time/shared_timers.ts";
 import { BurstLimiter } from "../async/time/time_slice.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
@@ -329,6 +330,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       stores,
       loader,
       api,
+      timers: new SharedTimers(settings.environment.clock),
       settings,
       clusterId,
     });

@@ -3,6 +3,7 @@
 import { RequestOrigin } from "../../gen/kvrpcpb_pb.ts";
 import type { Environment } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
+import type { Timers } from "../async/time/shared_timers.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import type { ActiveSpan, SpanAttributes, Tracing } from "../async/operation/tracing.ts";
 import type { EncodedMessage } from "../bytes/chunks.ts";
@@ -111,6 +112,8 @@ export interface SenderOptions {
   >;
   readonly loader: Pick<RegionLoader, "build" | "byRanges">;
   readonly api: ApiCodec;
+  /** Times out the attempts that have a `lateHandler`; by default, the clock. */
+  readonly timers?: Timers | undefined;
   readonly clusterId: bigint;
   readonly settings: {
     readonly environment: Environment;
@@ -277,6 +280,8 @@ function send<I, O>(
     deadline: attemptDeadline,
     action: `call ${command.name} at ${address}`,
     lateHandler,
+    // The handler's spans need the caller's async context, which a shared timer lacks.
+    timers: operation.tracing === undefined ? options.timers : undefined,
   });
 }
 
@@ -287,10 +292,11 @@ function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): EncodedMessag
 /** Waits for the response until the deadline. On failure, passes the pending response to `lateHandler`. */
 function raceDeadline<O>(
   response: Promise<O>,
-  { deadline, action, lateHandler }: {
+  { deadline, action, lateHandler, timers }: {
     readonly deadline: Deadline;
     readonly action: string;
     readonly lateHandler: LateResponseHandler;
+    readonly timers: Timers | undefined;
   },
 ): Promise<O> {
   return new Promise((resolve, reject) => {
@@ -301,7 +307,7 @@ function raceDeadline<O>(
       lateHandler.onResponse(response);
       reject(reason);
     };
-    const stop = deadline.onExpired(action, abandon);
+    const stop = deadline.onExpired(action, abandon, timers);
     response.then((result) => {
       stop();
       resolve(result);

@@ -5,7 +5,6 @@
 // Node keeps listeners in a linked list, and a removed one still points to its successor. With a listener per
 // call, one dead listener in the old generation would retain all later calls until the next full GC.
 
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { Canceler } from "./canceler.ts";
 import { type QueueEntry, WaitQueue } from "./wait_queue.ts";
 
@@ -54,36 +53,48 @@ const LISTENERS = new WeakMap<AbortSignal, AbortListeners>();
 /** Registers a listener. Does nothing if the signal is already aborted. */
 export function listenToAbort(signal: AbortSignal, listener: AbortListener): void {
   if (signal.aborted) return;
-  let listeners = LISTENERS.get(signal);
-  if (listeners === undefined) {
-    listeners = new AbortListeners(signal);
-    LISTENERS.set(signal, listeners);
-  }
-  listeners.add(listener);
+  listenersOf(signal).add(listener);
 }
 
 /** Must be called after a registered listener sets `isDone`. */
 export function onListenerDone(signal: AbortSignal): void {
-  if (!signal.aborted) LISTENERS.get(signal)?.onListenerDone();
+  if (!signal.aborted) listenersOf(signal).onListenerDone();
+}
+
+function listenersOf(signal: AbortSignal): AbortListeners {
+  // Cancelers are short-lived, and each entry of a WeakMap slows the garbage collector.
+  if (signal instanceof Canceler) {
+    return (signal.multiplexer ??= new AbortListeners(signal)) as AbortListeners;
+  }
+  let listeners = LISTENERS.get(signal);
+  if (listeners === undefined) LISTENERS.set(signal, listeners = new AbortListeners(signal));
+  return listeners;
 }
 
 /** Runs the callback when the signal aborts. Returns a function that unregisters it. */
 export function onAborted(signal: AbortSignal, callback: () => void): () => void {
-  const listener = {
-    ...NO_PRETENURE,
-    isDone: false,
-    onAbort(): void {
-      listener.isDone = true;
-      callback();
-    },
-  };
+  const listener = new CallbackListener(callback);
   listenToAbort(signal, listener);
   return () => {
     if (listener.isDone) return;
     listener.isDone = true;
-    callback = noop;
+    listener.callback = noop;
     onListenerDone(signal);
   };
+}
+
+class CallbackListener implements AbortListener {
+  isDone = false;
+  callback: () => void;
+
+  constructor(callback: () => void) {
+    this.callback = callback;
+  }
+
+  onAbort(): void {
+    this.isDone = true;
+    this.callback();
+  }
 }
 
 function noop(): void {}

@@ -11,6 +11,8 @@ type Listener = (() => void) | { handleEvent(): void };
  */
 export class Canceler {
   aborted = false;
+  /** Owned by `abort.ts`. */
+  multiplexer: Listener | undefined;
   readonly #createReason: () => unknown;
   #reason: unknown;
   #listeners: Set<Listener> | undefined;
@@ -43,7 +45,8 @@ export class Canceler {
     this.aborted = true;
     this.#reason = reason;
     this.#native?.abort(this.reason);
-    for (const listener of this.#listeners ?? []) {
+    if (this.#listeners === undefined) return;
+    for (const listener of this.#listeners) {
       if (typeof listener === "function") listener();
       else listener.handleEvent();
     }

@@ -184,20 +184,21 @@ export function loadModule<T>(clock: Clock, modulePromise: Promise<T>): Promise<
  * an overestimate is harmless, such as to refresh a cache.
  */
 export class Instant {
+  /** The time on the clock's scale. */
+  readonly at: number;
   readonly #clock: Clock;
-  readonly #startedAt: number;
   readonly #wallStartedAt: number;
 
   /** Captures the current time. */
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#startedAt = clock.now();
+    this.at = clock.now();
     this.#wallStartedAt = clock.wallNow();
   }
 
   get ageMs(): number {
     return Math.max(
-      this.#clock.now() - this.#startedAt,
+      this.#clock.now() - this.at,
       this.#clock.wallNow() - this.#wallStartedAt - WALL_CLOCK_TOLERANCE_MS,
     );
   }

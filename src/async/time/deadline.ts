@@ -129,7 +129,11 @@ export class Deadline {
    * Invokes the callback once on expiry or abort, with the timeout error or abort reason; synchronously if
    * already expired. The returned function removes the listener and the timer.
    */
-  onExpired(action: string, callback: (reason: unknown) => void): () => void {
+  onExpired(
+    action: string,
+    callback: (reason: unknown) => void,
+    timers: Pick<Clock, "timer"> = this.clock,
+  ): () => void {
     const { token: signal } = this;
     if (signal?.aborted) {
       callback(signal.reason);
@@ -144,7 +148,7 @@ export class Deadline {
       timer?.cancel();
       stopListening?.();
     };
-    const timer = remainingMs === Infinity ? undefined : this.clock.timer(remainingMs, () => {
+    const timer = remainingMs === Infinity ? undefined : timers.timer(remainingMs, () => {
       stop();
       callback(this.timeoutError(action));
     });

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import type { Clock, Timer } from "./clock.ts";
 import { onAborted } from "../sync/abort.ts";
 import type { Deadline } from "./deadline.ts";
@@ -13,24 +12,28 @@ import { DeadlineHeap, type HeapEntry } from "./deadline_heap.ts";
 export class DeadlineTimer {
   readonly #clock: Clock;
   readonly #expire: (now: number) => number;
+  readonly #isBackground: boolean;
   #timer: Timer | undefined;
   #firesAt = Infinity;
   #isUnrefed = false;
 
   /** `expire` fails the expired calls and returns the earliest remaining deadline. */
-  constructor(clock: Clock, expire: (now: number) => number) {
+  constructor(clock: Clock, expire: (now: number) => number, { background = false } = {}) {
+    this.#isBackground = background;
     this.#clock = clock;
     this.#expire = expire;
   }
 
   /** Ensures that the timer fires no later than `expiresAt`. */
   arm(expiresAt: number): void {
-    if (this.#isUnrefed) this.#timer?.keepAlive?.(true);
+    if (this.#isUnrefed && !this.#isBackground) this.#timer?.keepAlive?.(true);
     this.#isUnrefed = false;
     if (expiresAt >= this.#firesAt) return;
     this.#timer?.cancel();
     this.#firesAt = expiresAt;
-    this.#timer = this.#clock.timer(expiresAt - this.#clock.now(), this.#fire);
+    this.#timer = this.#clock.timer(expiresAt - this.#clock.now(), this.#fire, {
+      background: this.#isBackground,
+    });
   }
 
   /**
@@ -56,10 +59,17 @@ export class DeadlineTimer {
   };
 }
 
-interface DeadlineWaiter extends HeapEntry {
+class DeadlineWaiter implements HeapEntry {
+  heapIndex = -1;
+  isDone = false;
   readonly deadline: Deadline;
-  readonly fail: (reason: unknown) => void;
-  isDone: boolean;
+  readonly callback: (reason: unknown) => void;
+  stopListening: (() => void) | undefined;
+
+  constructor(deadline: Deadline, callback: (reason: unknown) => void) {
+    this.deadline = deadline;
+    this.callback = callback;
+  }
 }
 
 /** Enforces the deadlines of many short waits with one timer. */
@@ -77,22 +87,11 @@ export class SharedDeadlines {
   /** Like {@linkcode Deadline.onExpired}. The deadline must not have expired yet. */
   onExpired(deadline: Deadline, callback: (reason: unknown) => void): () => void {
     const { token: signal } = deadline;
-    const stop = (): void => {
-      if (waiter.isDone) return;
-      waiter.isDone = true;
-      stopListening?.();
-      this.#waiters.remove(waiter);
-      if (this.#waiters.size === 0) this.#deadlineTimer.unref();
-    };
-    const fail = (reason: unknown): void => {
-      stop();
-      callback(reason);
-    };
-    const waiter: DeadlineWaiter = { ...NO_PRETENURE, deadline, fail, isDone: false, heapIndex: -1 };
-    const stopListening = signal && onAborted(signal, () => fail(signal.reason));
+    const waiter = new DeadlineWaiter(deadline, callback);
+    waiter.stopListening = signal && onAborted(signal, () => this.#fail(waiter, signal.reason));
     this.#waiters.add(waiter, deadline.at);
     this.#deadlineTimer.arm(deadline.at);
-    return stop;
+    return () => this.#stop(waiter);
   }
 
   /** Cancels the timer. No waits may be pending. */
@@ -105,7 +104,20 @@ export class SharedDeadlines {
     for (;;) {
       const waiter = this.#waiters.takeExpired(now);
       if (waiter === undefined) return this.#waiters.earliestAt;
-      waiter.fail(waiter.deadline.timeoutError(this.#action));
+      this.#fail(waiter, waiter.deadline.timeoutError(this.#action));
     }
+  }
+
+  #fail(waiter: DeadlineWaiter, reason: unknown): void {
+    this.#stop(waiter);
+    waiter.callback(reason);
+  }
+
+  #stop(waiter: DeadlineWaiter): void {
+    if (waiter.isDone) return;
+    waiter.isDone = true;
+    waiter.stopListening?.();
+    this.#waiters.remove(waiter);
+    if (this.#waiters.size === 0) this.#deadlineTimer.unref();
   }
 }
