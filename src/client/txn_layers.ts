@@ -2,6 +2,7 @@
 
 import { Background } from "../async/operation/background.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
+import { SharedTimers } from "../async/time/shared_timers.ts";
 import { BurstLimiter } from "../async/time/time_slice.ts";
 import type { PdService } from "../pd/service.ts";
 import type { Routing } from "../plan/dispatch.ts";
@@ -75,6 +76,7 @@ export function createTxnLayers(
       onUse,
       oracle: clock,
       background,
+      timers: new SharedTimers(environment.clock),
       stores: targets,
       contention: new ClientContention(environment.clock),
       contendedLocks: new ContendedKeys(environment.clock),

@@ -71,10 +71,11 @@ export class LogWriters<V extends Codec<unknown>> {
     return check;
   }
 
-  async #check({ runInNewTxn, startTs }: TxnContext, logPrefix: Uint8Array): Promise<void> {
+  async #check(context: TxnContext, logPrefix: Uint8Array): Promise<void> {
+    const { startTs } = context;
     const open = (txn: object): Promise<void> =>
       openLog((txn as Transaction).sub(logPrefix), this.#layout.windowMs);
-    await runInNewTxn?.(open).catch((cause: unknown) => {
+    await context.runInNewTxn?.(open).catch((cause: unknown) => {
       if (kindOf(cause) !== "undetermined") throw cause;
       // Only the header write is undetermined. The appending transaction has not prewritten, so it is safe to
       // retry.

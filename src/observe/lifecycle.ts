@@ -281,11 +281,15 @@ export function admittedSession<S extends CallEnvironment>(session: S): S {
 }
 
 /** Runs the work and emits a `call` event with its duration and outcome. */
-export async function observeCall<T>(
+export function observeCall<T>(
   { settings }: Pick<CallEnvironment, "settings">,
   operation: string,
   work: () => Promise<T>,
 ): Promise<T> {
+  return settings.observe === noopObserver ? work() : runObserved(settings, operation, work);
+}
+
+async function runObserved<T>(settings: Settings, operation: string, work: () => Promise<T>): Promise<T> {
   const { observe, environment: { clock } } = settings;
   const startedAt = clock.now();
   let error: ErrorKind | "other" | undefined;

@@ -47,7 +47,17 @@ export interface Session extends CallEnvironment {
   readonly closing: AbortSignal;
 }
 
-export async function sendToKey<I, O>(
+export function sendToKey<I, O>(
+  routing: Routing,
+  key: Uint8Array,
+  args: { readonly request: RegionRequest<I, O>; readonly operation: Operation },
+): Promise<O> {
+  const first = sendToCached(routing, key, args.request, args.operation);
+  if (first === STALE) return locateAndSend(routing, key, args);
+  return first.then((response) => response === STALE ? locateAndSend(routing, key, args) : response);
+}
+
+async function locateAndSend<I, O>(
   { regions, sender }: Routing,
   key: Uint8Array,
   { request, operation }: { readonly request: RegionRequest<I, O>; readonly operation: Operation },
@@ -61,7 +71,7 @@ export async function sendToKey<I, O>(
 
 /**
  * Sends a request to the key's cached region; `STALE` on a cache miss or a stale entry. Hot paths try this
- * before {@linkcode sendToKey}: it is not async, so it saves a promise.
+ * before {@linkcode sendToKey}, which saves a promise.
  */
 export function sendToCached<I, O>(
   { regions, sender }: Routing,

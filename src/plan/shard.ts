@@ -220,7 +220,16 @@ export interface ShardRunOptions {
  * Processes all shards with bounded concurrency. After the first failure, queued shards are dropped, and
  * those in flight are aborted and awaited, so that no work outlives the call.
  */
-export async function runShards<P>(
+export function runShards<P>(
+  shards: readonly P[] | ShardSource<P>,
+  work: ShardHandler<P>,
+  options: ShardRunOptions,
+): Promise<void> {
+  if ("next" in shards || shards.length !== 1) return runAll(shards, work, options);
+  return work(shards[0] as P, options.operation).then((next) => next && runAll(next, work, options));
+}
+
+async function runAll<P>(
   shards: readonly P[] | ShardSource<P>,
   work: ShardHandler<P>,
   options: ShardRunOptions,
@@ -229,14 +238,12 @@ export async function runShards<P>(
   const source = "next" in shards ? shards : undefined;
   let pendingShards = "next" in shards ? await shards.next(operation) : shards;
   const isExhausted = source === undefined || source.isDone;
-  // Fast path: a single shard needs neither an abort signal nor a child operation.
+  // A single shard needs neither an abort signal nor a child operation.
   while (isExhausted && pendingShards.length === 1) {
     pendingShards = await work(pendingShards[0] as P, operation) ?? [];
   }
   if (pendingShards.length > 0) {
-    await new ShardRunner(work, options, isExhausted ? undefined : source).run(
-      pendingShards,
-    );
+    await new ShardRunner(work, options, isExhausted ? undefined : source).run(pendingShards);
   }
 }
 

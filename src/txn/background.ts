@@ -15,10 +15,11 @@ export interface BackgroundTaskOptions {
  * rejects.
  */
 export function startInBackground(
-  { session, onBackground }: Pick<TxnContext, "session" | "onBackground">,
+  txn: Pick<TxnContext, "session" | "onBackground">,
   { kind, budgetMs }: BackgroundTaskOptions,
   work: (operation: Operation) => Promise<void>,
 ): Promise<void> {
+  const { session } = txn;
   const { environment, observe: observer, tracer } = session.settings;
   const tracing = tracer?.nested;
   const name = OPERATION_NAMES[kind];
@@ -35,7 +36,11 @@ export function startInBackground(
     const startedAt = environment.clock.now();
     let isError = true;
     try {
-      invokeCallback({ session }, { name: "onBackground", callback: onBackground }, { kind, done });
+      invokeCallback(
+        txn,
+        { name: "onBackground", callback: () => txn.onBackground?.({ kind, done }) },
+        undefined,
+      );
       const deadline = Deadline.after(environment.clock, budgetMs, signal);
       const operation = new Operation(name, { deadline, environment, observer, tracing });
       await (tracing === undefined ? work(operation) : tracing.run(name, { work: () => work(operation) }));

@@ -8,11 +8,11 @@ import type { CallOptions, Timestamp } from "../types.ts";
 import type { LockCaller } from "./locks/lock_resolver.ts";
 import type { LockWaitRegistry } from "./locks/lock.ts";
 import type { MinCommitTs } from "./commit/limits.ts";
-import type { TxnSession } from "./session.ts";
+import type { ProtocolSession } from "./session.ts";
 
-/** The state that all requests of a transaction share. */
-export interface TxnContext {
-  readonly session: TxnSession;
+/** The state that all requests of a transaction share. Only code that makes public calls needs a wider session. */
+export interface TxnContext<S extends ProtocolSession = ProtocolSession> {
+  readonly session: S;
   readonly locks: WriteLockResolver;
   readonly startTs: Timestamp;
   /** The start time on the local clock. */
@@ -28,22 +28,22 @@ export interface TxnContext {
   /** The TTL of pessimistic locks. @default {MANAGED_LOCK_TTL_MS} */
   readonly lockTtlMs?: number | undefined;
   /** Called when a lock request has used up one wait in TiKV, and is sent again. */
-  readonly onLockWait?: (() => void) | undefined;
-  readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
+  onLockWait?(): void;
+  onBackground?(task: BackgroundTask): void;
   /** Throws if GC may have removed versions that conflict detection needs. */
-  readonly checkSafePoint?: ((operation: Operation) => void | Promise<void>) | undefined;
+  checkSafePoint?(operation: Operation): void | Promise<void>;
   /**
    * Runs an independent transaction on the same client. `txn` is a `Transaction`, typed as `object` to avoid
    * an import cycle.
    */
-  readonly runInNewTxn?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
+  runInNewTxn?(body: (txn: object) => Promise<void>): Promise<void>;
   /** Implements `UndeterminedError.resolve()`: runs `forceOutcome()` as a public call. */
-  readonly resolveOutcome: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
+  resolveOutcome(primary: Uint8Array, options?: CallOptions): Promise<WriteOutcome>;
   /**
    * Makes the outcome of an undetermined commit final, without waiting for the lock TTL: the transaction is
    * rolled back unless it has reached its commit point. Calls `LockResolver.getOutcome()` with `isAbandoned`.
    */
-  readonly forceOutcome: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
+  forceOutcome(primary: Uint8Array, operation: Operation): Promise<WriteOutcome>;
 }
 
 /** The part of the lock resolver that writers use. */

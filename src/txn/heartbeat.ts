@@ -76,12 +76,18 @@ export class Heartbeat {
       if (equalBytes(this.#loop.primary, primary)) return;
       this.stop();
     }
-    const loop = new HeartbeatLoop(this.#txn, { ...this.#options, ...options, primary }, (reason) => {
-      // Ignore a loop that has been replaced.
-      if (this.#loop !== loop) return;
-      this.#abortError = reason;
-      this.stop();
-    });
+    const { ttlMs, isBlocked } = options;
+    const { maxAgeMs, onRenewed } = this.#options;
+    const loop = new HeartbeatLoop(
+      this.#txn,
+      { primary, ttlMs, isBlocked, maxAgeMs, onRenewed },
+      (reason) => {
+        // Ignore a loop that has been replaced.
+        if (this.#loop !== loop) return;
+        this.#abortError = reason;
+        this.stop();
+      },
+    );
     this.#loop = loop;
     this.#abortError = undefined;
     loop.start();
@@ -153,9 +159,9 @@ class HeartbeatLoop {
   }
 
   #schedule(ms: number): void {
-    const { clock } = this.#txn.session.settings.environment;
+    const { settings, timers = settings.environment.clock } = this.#txn.session;
     // A leaked transaction must not keep the process alive.
-    this.#timer = clock.timer(ms, () => void this.#tick(), { background: true });
+    this.#timer = timers.timer(ms, () => void this.#tick(), { background: true });
   }
 
   /** Never rejects. */

@@ -4,7 +4,9 @@
 import { clampBackoffMs, nextBackoffMs } from "../async/operation/backoff.ts";
 import { markThrownByCaller } from "../async/operation/caller_frames.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import { NO_PRETENURE } from "../bytes/pretenure.ts";
+import { onAborted } from "../async/sync/abort.ts";
+import { microtask } from "../async/time/clock.ts";
+import type { Timers } from "../async/time/shared_timers.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
 import { sentinelKeyOf } from "./serializable/range_queue.ts";
 
@@ -12,23 +14,20 @@ import { sentinelKeyOf } from "./serializable/range_queue.ts";
 export interface Attempt<H> {
   /** The argument of the callback. */
   readonly handle: H;
-  /**
-   * Whether the attempt is rolled back, so that a retry cannot apply it twice. Not a getter: V8 would create
-   * a hidden class per object literal, and that class would retain the attempt until the next major GC.
-   */
-  readonly isRolledBack: () => boolean;
+  /** Whether the attempt is rolled back, so that a retry cannot apply it twice. */
+  isRolledBack(): boolean;
   /** Describes the pending work of a callback that timed out. */
   describeUnfinished(): string;
   /** Runs before the callback. */
-  prepare(operation: Operation): Promise<void>;
+  prepare(operation: Operation): Promise<void> | undefined;
   /** Commits, or rejects if the callback left calls running. */
-  finish(operation: Operation): Promise<void>;
+  finish(operation: Operation): Promise<unknown>;
   /** Rolls back and releases locks. Later calls on the handle report `reason`. */
   abandon(reason: unknown, operation: Operation): Promise<void>;
   /** Rejects with a write conflict if an attempt that rolled back may have read inconsistent values. */
   confirmReads?(operation: Operation): Promise<void>;
   /** Calls the callback in the attempt's async context. */
-  readonly enclose?: (<T>(callback: () => T) => T) | undefined;
+  enclose?<T>(callback: () => T): T;
 }
 
 export interface AttemptPlan {
@@ -43,14 +42,16 @@ export interface RetryOptions<H> {
   /** The number of conflicts after which attempts are pessimistic. */
   readonly pessimisticAfter: number;
   /** Begins an attempt's transaction at a new startTs. */
-  readonly begin: (plan: AttemptPlan, operation: Operation) => Promise<Attempt<H>>;
+  begin(plan: AttemptPlan, operation: Operation): Promise<Attempt<H>>;
   /** Aborted when the client is closed. */
   readonly closing: AbortSignal;
+  /** Enforces the deadline of the callback; by default, the operation's clock. */
+  readonly timers?: Timers | undefined;
   /** Whether the retry after this error needs no backoff. */
-  readonly skipsBackoff?: ((error: TikvError) => boolean) | undefined;
+  skipsBackoff?(error: TikvError): boolean;
   /** Called after each attempt, even if `begin` failed. */
-  readonly onEnd?: (() => void) | undefined;
-  readonly onRetry: (error: TikvError, attempt: number, waitMs: number) => void;
+  onEnd?(): void;
+  onRetry(error: TikvError, attempt: number, waitMs: number): void;
 }
 
 /**
@@ -64,63 +65,57 @@ export async function runTransaction<H, T>(
 ): Promise<T> {
   let conflicts = 0;
   for (let number = 1;; number++) {
-    const result = await runAttempt(body, {
-      ...NO_PRETENURE,
-      plan: { number, isEscalated: conflicts >= options.pessimisticAfter },
-      options,
-      operation,
-    });
-    if ("value" in result) return result.value;
-    const { error } = result;
+    // Isolate the undetermined flag, so that it does not carry over to the next attempt. The commit reports an
+    // undetermined outcome through its error.
+    const attemptOperation = operation.fork({ isolatesUndetermined: true });
+    let attempt: Attempt<H> | undefined;
+    let failure: Failure;
+    try {
+      attempt = await options.begin(
+        { number, isEscalated: conflicts >= options.pessimisticAfter },
+        attemptOperation,
+      );
+      const preparing = attempt.prepare(attemptOperation);
+      if (preparing !== undefined) await preparing;
+      const value = await runCallback(body, { attempt, options }, attemptOperation);
+      await attempt.finish(attemptOperation);
+      return value;
+    } catch (cause) {
+      if (attempt === undefined) throw cause;
+      failure = await abandon(attempt, cause, attemptOperation);
+    } finally {
+      options.onEnd?.();
+      operation.join(attemptOperation);
+    }
+    const { error, isRolledBack } = failure;
     if (operation.deadline.isAbortReason(error)) throw error;
-    const reason = result.isRolledBack ? retryReasonOf(error) : undefined;
+    const reason = isRolledBack ? retryReasonOf(error) : undefined;
     if (reason === undefined) throw withContext(error, { transactionAttempts: number });
     if (number >= options.maxAttempts) throw withContext(error, { transactionAttempts: number });
     if (conflictKeysOf(reason) !== undefined) conflicts++;
     if (options.skipsBackoff?.(reason) === true) options.onRetry(reason, number, 0);
-    else await waitBeforeRetry({ ...options, number, reason }, operation);
+    else await waitBeforeRetry(options, { number, reason }, operation);
   }
 }
 
-type AttemptResult<T> = { readonly value: T } | { readonly error: unknown; readonly isRolledBack: boolean };
+interface Failure {
+  readonly error: unknown;
+  readonly isRolledBack: boolean;
+}
 
-async function runAttempt<H, T>(
-  body: (handle: H) => Promise<T> | T,
-  { plan, options, operation }: {
-    readonly plan: AttemptPlan;
-    readonly options: RetryOptions<H>;
-    readonly operation: Operation;
-  },
-): Promise<AttemptResult<T>> {
-  // Isolate the undetermined flag, so that it does not carry over to the next attempt. The commit reports an
-  // undetermined outcome through its error.
-  const attemptOperation = operation.fork({ isolatesUndetermined: true });
+/** Abandons a failed attempt. Returns its error, or the conflict that shows that it read inconsistent values. */
+async function abandon<H>(
+  attempt: Attempt<H>,
+  error: unknown,
+  operation: Operation,
+): Promise<Failure> {
+  await attempt.abandon(error, operation);
+  const isRolledBack = attempt.isRolledBack();
   try {
-    const attempt = await options.begin(plan, attemptOperation);
-    try {
-      await attempt.prepare(attemptOperation);
-      const value = await runCallback(
-        body,
-        { ...NO_PRETENURE, attempt, closing: options.closing },
-        attemptOperation,
-      );
-      await attempt.finish(attemptOperation);
-      return { value };
-    } catch (error) {
-      await attempt.abandon(error, attemptOperation);
-      const isRolledBack = attempt.isRolledBack();
-      if (isRolledBack && mayDependOnReads(error, operation)) {
-        try {
-          await attempt.confirmReads?.(attemptOperation);
-        } catch (conflict) {
-          return { error: conflict, isRolledBack };
-        }
-      }
-      return { error, isRolledBack };
-    }
-  } finally {
-    options.onEnd?.();
-    operation.join(attemptOperation);
+    if (isRolledBack && mayDependOnReads(error, operation)) await attempt.confirmReads?.(operation);
+    return { error, isRolledBack };
+  } catch (conflict) {
+    return { error: conflict, isRolledBack };
   }
 }
 
@@ -131,43 +126,69 @@ function mayDependOnReads(error: unknown, { deadline }: Operation): boolean {
 }
 
 /** Runs the callback until it settles, the deadline expires, the caller aborts or the client closes. */
-async function runCallback<H, T>(
+function runCallback<H, T>(
   body: (handle: H) => Promise<T> | T,
-  { attempt, closing }: { readonly attempt: Attempt<H>; readonly closing: AbortSignal },
+  { attempt, options: { closing, timers } }: {
+    readonly attempt: Attempt<H>;
+    readonly options: RetryOptions<H>;
+  },
   operation: Operation,
 ): Promise<T> {
-  operation.deadline.throwIfExpired("run the transaction");
-  let isRunning = true;
-  const running = (async () => {
-    try {
-      const { enclose, handle } = attempt;
-      return await (enclose === undefined ? body(handle) : enclose(() => body(handle)));
-    } catch (error) {
-      markThrownByCaller(error);
-      throw error;
-    } finally {
+  operation.deadline.throwIfExpired(RUN_ACTION);
+  const running = invoke(body, attempt);
+  return new Promise((resolve, reject) => {
+    let isRunning = true;
+    let isInterrupted = false;
+    const interrupt = (reason: unknown): void => {
+      isInterrupted = true;
+      // Deferred, so that a callback that has just returned is not reported as unfinished.
+      microtask(() => {
+        stopWatching();
+        reject(isRunning ? explainTimeout(reason, attempt, operation) : reason);
+      });
+    };
+    const stopWatching = (): void => {
+      stopExpiry();
+      stopClosing();
+    };
+    running.then((value) => {
       isRunning = false;
-    }
-  })();
-  // An abandoned callback may still reject, which must not be an unhandled rejection.
-  running.catch(() => {});
-  try {
-    return await operation.deadline.withSignal(closing).race(running, "run the transaction");
-  } catch (error) {
-    if (!isRunning || !(error instanceof TimeoutError) || operation.deadline.isAbortReason(error)) {
-      throw error;
-    }
-    throw new TimeoutError(`${error.message}; ${attempt.describeUnfinished()}`, {
-      context: { ...error.context, waits: operation.backoffs.waits() },
+      stopWatching();
+      if (!isInterrupted) resolve(value);
+    }, (error) => {
+      isRunning = false;
+      stopWatching();
+      markThrownByCaller(error);
+      if (!isInterrupted) reject(error);
     });
+    const stopExpiry = operation.deadline.onExpired(RUN_ACTION, interrupt, timers);
+    const stopClosing = onAborted(closing, () => interrupt(closing.reason));
+    if (closing.aborted) interrupt(closing.reason);
+  });
+}
+
+/** If the error is the deadline's timeout, adds what the callback is waiting for. */
+function explainTimeout<H>(error: unknown, attempt: Attempt<H>, operation: Operation): unknown {
+  if (!(error instanceof TimeoutError) || operation.deadline.isAbortReason(error)) return error;
+  return new TimeoutError(`${error.message}; ${attempt.describeUnfinished()}`, {
+    context: { ...error.context, waits: operation.backoffs.waits() },
+  });
+}
+
+function invoke<H, T>(body: (handle: H) => Promise<T> | T, attempt: Attempt<H>): Promise<T> {
+  const { handle } = attempt;
+  try {
+    return Promise.resolve(
+      attempt.enclose === undefined ? body(handle) : attempt.enclose(() => body(handle)),
+    );
+  } catch (error) {
+    return Promise.reject(error);
   }
 }
 
 async function waitBeforeRetry<H>(
-  { number, reason, onRetry, closing }: RetryOptions<H> & {
-    readonly number: number;
-    readonly reason: TikvError;
-  },
+  options: RetryOptions<H>,
+  { number, reason }: { readonly number: number; readonly reason: TikvError },
   operation: Operation,
 ): Promise<void> {
   const { random } = operation.environment;
@@ -180,8 +201,8 @@ async function waitBeforeRetry<H>(
       context: { ...context, waits: operation.backoffs.waits(), transactionAttempts: number },
     });
   }
-  onRetry(reason, number, waitMs);
-  await operation.deadline.withSignal(closing).sleep(waitMs, "run the transaction again");
+  options.onRetry(reason, number, waitMs);
+  await operation.deadline.withSignal(options.closing).sleep(waitMs, "run the transaction again");
 }
 
 /** Finds the first `TikvError` in the cause chain, and returns it if retrying the transaction can fix it. */
@@ -208,3 +229,4 @@ export function conflictKeysOf(reason: AnyTikvError): Uint8Array[] | undefined {
 const RETRY_BACKOFF = { baseMs: 10, capMs: 1_000, jitter: "full", exhausted: "timeout" } as const;
 
 const MAX_CAUSES = 16;
+const RUN_ACTION = "run the transaction";

@@ -78,7 +78,7 @@ export const OWN: readonly KnownBug[] = [
       "Two transactions with the same read timestamp share a startTs, and one silently loses its writes",
     from: "4d54807",
     patches: [{
-      file: "src/txn/transactions.ts",
+      file: "src/txn/begin.ts",
       text: "() => session.oracle.timestamp(operation),",
       replacement:
         "() => settings.startTs === undefined ? session.oracle.timestamp(operation) : Promise.resolve(settings.startTs),",
@@ -94,9 +94,9 @@ export const OWN: readonly KnownBug[] = [
     effect: "A timestamp ahead of PD's TSO crashes one store after another",
     from: "ed75c1c",
     patches: [{
-      file: "src/txn/transactions.ts",
-      text: 'await this.#dependencies.clock.assertPast(readTs, operation, "begin at");',
-      replacement: "",
+      file: "src/txn/begin.ts",
+      text: 'lockClock.assertPast(readTs, operation, "begin at");',
+      replacement: "undefined;",
     }],
     caughtBy: {
       file: "tests/protocol/txn/commit/future_timestamp_test.ts",

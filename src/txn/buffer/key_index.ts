@@ -382,11 +382,16 @@ class KeyOrder {
     if (order === undefined) sortKeys(this.#keys, ids);
     else if (order === "descending") ids.reverse();
     // Chunks are numbered from 1.
+    if (ids.length <= CHUNK_SLOTS) {
+      // A view of a small array would make V8 move it off the heap.
+      this.#chunks = [NO_IDS, ids];
+      this.#sizes = [0, ids.length];
+      return;
+    }
     this.#chunks = [NO_IDS];
     this.#sizes = [0];
     for (let start = 0; start < ids.length; start += CHUNK_SLOTS) {
-      // A view of a small array would make V8 move it off the heap.
-      const chunk = ids.length <= CHUNK_SLOTS ? ids : ids.subarray(start, start + CHUNK_SLOTS);
+      const chunk = ids.subarray(start, start + CHUNK_SLOTS);
       this.#chunks.push(chunk);
       this.#sizes.push(chunk.length);
     }

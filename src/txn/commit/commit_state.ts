@@ -5,7 +5,7 @@ import type { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type TikvError, UndeterminedError } from "../../errors.ts";
-import type { Timestamp } from "../../types.ts";
+import { type Timestamp, timestampOf } from "../../types.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnContext } from "../context.ts";
 import { type CommitLimits, commitLimitsOf } from "./limits.ts";
@@ -180,6 +180,13 @@ export class CommitState {
 
   raiseMinCommitTs(ts: bigint): void {
     this.options.txn.minCommitTs.raise(ts, "commit");
+  }
+
+  /** Bounds the commitTs that TiKV may calculate by the safe window and the versionstamp's deadline. */
+  setMaxCommitTs(currentTs: Timestamp): void {
+    const { stamp } = this.options;
+    const windowEnd = currentTs + timestampOf(this.limits.safeWindowMs);
+    this.maxCommitTs = stamp !== undefined && stamp.deadlineTs < windowEnd ? stamp.deadlineTs : windowEnd;
   }
 
   /** Falls back to 2PC. Async commit locks that are already written are committed like ordinary ones. */

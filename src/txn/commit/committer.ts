@@ -68,8 +68,17 @@ export async function commitTransaction(state: CommitState, operation: Operation
   const { options } = state;
   emitIfLarge(state);
   try {
-    await prepareTimestamps(state, operation);
-    const pendingCheck = options.txn.checkSafePoint?.(operation);
+    // These steps precede the prewrite, which is irreversible in 1PC and async commit.
+    const ts = timestampBeforePrewrite(state, operation);
+    if (ts !== undefined) state.raiseMinCommitTs(await ts + 1n);
+    const { txn, checkSchema } = options;
+    assertNotTooOld(state, txn.session.oracle.latest ?? txn.startTs);
+    if (state.commitsInPrewrite) {
+      const currentTs = (txn.startTs + timestampOf(state.elapsedMs)) as Timestamp;
+      if (checkSchema !== undefined) await checkSchema(currentTs);
+      state.setMaxCommitTs(currentTs);
+    }
+    const pendingCheck = txn.checkSafePoint?.(operation);
     if (pendingCheck !== undefined) await pendingCheck;
     operation.deadline.throwIfExpired("commit");
     await prewriteAll(state, operation);
@@ -320,26 +329,19 @@ export async function commitPipelined(
   return commitTs;
 }
 
-/**
- * Sets minCommitTs and maxCommitTs and checks the transaction's age. This precedes the prewrite, which is
- * irreversible in 1PC and async commit.
- */
-async function prepareTimestamps(state: CommitState, operation: Operation): Promise<void> {
-  const { txn, isCausal, commitWait, checkSchema, stamp } = state.options;
-  if (stamp !== undefined && commitWait === undefined && stamp.ts + 1n >= state.minCommitTs) {
-    state.raiseMinCommitTs(stamp.ts + 1n);
-  } else if (state.commitsInPrewrite && (!isCausal || commitWait !== undefined || stamp !== undefined)) {
-    // Linearizability: commitTs must exceed the startTs of every transaction that began before this call,
-    // and must not exceed that of one that begins after it.
-    state.raiseMinCommitTs(await fetchTsFrom(state, state.minCommitTs - 1n, operation) + 1n);
+/** Returns a timestamp that commitTs must exceed, if the commit needs one before its prewrite. */
+function timestampBeforePrewrite(
+  state: CommitState,
+  operation: Operation,
+): Timestamp | Promise<Timestamp> | undefined {
+  const { isCausal, commitWait, stamp } = state.options;
+  if (stamp !== undefined && commitWait === undefined && stamp.ts + 1n >= state.minCommitTs) return stamp.ts;
+  if (!state.commitsInPrewrite || (isCausal && commitWait === undefined && stamp === undefined)) {
+    return undefined;
   }
-  const { latest: latestTs = txn.startTs } = txn.session.oracle;
-  assertNotTooOld(state, latestTs);
-  if (!state.commitsInPrewrite) return;
-  const currentTs = txn.startTs + timestampOf(state.elapsedMs);
-  if (checkSchema !== undefined) await checkSchema(currentTs as Timestamp);
-  state.maxCommitTs = currentTs + timestampOf(state.limits.safeWindowMs);
-  if (stamp !== undefined && stamp.deadlineTs < state.maxCommitTs) state.maxCommitTs = stamp.deadlineTs;
+  // Linearizability: commitTs must exceed the startTs of every transaction that began before this call, and
+  // must not exceed that of one that begins after it.
+  return fetchTsFrom(state, state.minCommitTs - 1n, operation);
 }
 
 /** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */

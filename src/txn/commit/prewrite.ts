@@ -38,7 +38,6 @@ import { type BatchStatus, type CommitMutation, type CommitState, sizeOfMutation
  * the transaction; any other error means that it is not committed.
  */
 export async function prewriteAll(state: CommitState, operation: Operation): Promise<void> {
-  const { session } = state.options.txn;
   const child = operation.fork({ isolatesUndetermined: true });
   try {
     const { mutations } = state.options;
@@ -51,38 +50,45 @@ export async function prewriteAll(state: CommitState, operation: Operation): Pro
     if (!(batches instanceof LazyBatches)) state.batches = batches;
     await runShards(batches, (batch, shard) => prewriteBatch(state, batch, shard), {
       operation: child,
-      concurrency: session.routing.concurrency,
+      concurrency: state.options.txn.session.routing.concurrency,
     });
   } catch (error) {
-    if (state.undeterminedError !== undefined) throw state.undeterminedError;
-    if (state.conflict !== undefined) throw state.conflict;
-    // A key that failed its assertion has no lock, so the transaction cannot have committed.
-    const { assertionError } = state;
-    if (assertionError !== undefined) throw isUndeterminedError(error, child) ? assertionError : error;
-    // The transaction may be committed only if a prewrite is undetermined, the prewrite is the commit point
-    // (1PC or async commit), and every key was sent.
-    if (child.isUndetermined && state.commitsInPrewrite && state.unsentKeys === 0) {
-      // After StaleCommand or RegionNotFound, the 1PC proposal is either applied or dropped before any later
-      // request, so CheckTxnStatus gives the final outcome. This does not hold after an RPC timeout.
-      if (
-        state.triesOnePc && child.undeterminedReason === "lost-proposal" && !operation.deadline.isExpired()
-      ) {
-        state.onePcCommitTs = await queryOnePcCommitTs(state, operation);
-        if (state.onePcCommitTs !== 0n) return;
-        throw error;
-      }
-      throw state.markUndetermined(error, operation);
-    }
-    if (!isUndeterminedError(error, child)) throw error;
-    const { startTs } = state.options.txn;
-    throw new TxnAbortedError("Transaction aborted: a store could not confirm a prewrite", {
-      startTs,
-      cause: error,
-    });
+    return await settleFailure(state, { error, child }, operation);
   } finally {
     operation.join(child);
   }
   if (state.assertionError !== undefined) throw state.assertionError;
+}
+
+/** Throws the error for a prewrite that failed in `child`, unless its 1PC turns out to have committed. */
+async function settleFailure(
+  state: CommitState,
+  { error, child }: { readonly error: unknown; readonly child: Operation },
+  operation: Operation,
+): Promise<void> {
+  if (state.undeterminedError !== undefined) throw state.undeterminedError;
+  if (state.conflict !== undefined) throw state.conflict;
+  // A key that failed its assertion has no lock, so the transaction cannot have committed.
+  const { assertionError } = state;
+  if (assertionError !== undefined) throw isUndeterminedError(error, child) ? assertionError : error;
+  // The transaction may be committed only if a prewrite is undetermined, the prewrite is the commit point
+  // (1PC or async commit), and every key was sent.
+  if (child.isUndetermined && state.commitsInPrewrite && state.unsentKeys === 0) {
+    // After StaleCommand or RegionNotFound, the 1PC proposal is either applied or dropped before any later
+    // request, so CheckTxnStatus gives the final outcome. This does not hold after an RPC timeout.
+    if (state.triesOnePc && child.undeterminedReason === "lost-proposal" && !operation.deadline.isExpired()) {
+      state.onePcCommitTs = await queryOnePcCommitTs(state, operation);
+      if (state.onePcCommitTs !== 0n) return;
+      throw error;
+    }
+    throw state.markUndetermined(error, operation);
+  }
+  if (!isUndeterminedError(error, child)) throw error;
+  const { startTs } = state.options.txn;
+  throw new TxnAbortedError("Transaction aborted: a store could not confirm a prewrite", {
+    startTs,
+    cause: error,
+  });
 }
 
 interface BatchInput {
@@ -196,83 +202,44 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
   }
 }
 
+/** Prewrites one batch. Returns replacement batches if it must be regrouped. */
 async function prewriteBatch(
   state: CommitState,
   batch: PrewriteBatch,
   operation: Operation,
 ): Promise<PrewriteBatch[] | undefined> {
-  const { txn: { locks, startTs, context }, lockInserts } = state.options;
   if (batch.undeterminedReason !== undefined) operation.markUndetermined(batch.undeterminedReason);
-  let lockWait: LockWaitHandle | undefined;
-  let holderTs: bigint | undefined;
   try {
     for (;;) {
       operation.deadline.throwIfExpired("prewrite");
       batch.isRejected = false;
-      const response = await (batch.response = sendPrewrite(state, batch, operation));
+      const { attempts } = operation;
+      let response: PrewriteResponse | Stale = STALE;
+      try {
+        response = await (batch.response = sendPrewrite(state, batch, operation));
+      } catch (error) {
+        if (!isUndeterminedError(error, operation) || state.commitsInPrewrite) throw error;
+        // In 2PC a prewrite is idempotent and is not the commit point, so it is safe to retry.
+        operation.clearUndetermined();
+        await operation.backoffs.wait("regionMiss", error, { regionId: batch.region.id });
+      } finally {
+        if (operation.attempts > attempts && !batch.isSent) {
+          batch.isSent = true;
+          state.unsentKeys -= batch.mutations.length;
+        }
+        // An earlier attempt may have been applied: set is_retry_request.
+        if (operation.attempts > attempts + 1 || operation.pastUndeterminedReason === "in-flight") {
+          batch.isRetry = true;
+        }
+      }
       if (response === STALE) {
         const batches = await buildBatches(state, { mutations: batch.mutations, parent: batch }, operation);
         // Each new batch inherits the undetermined state, and clears it when it gets a response.
         if (batches.length > 1) operation.clearUndetermined();
         return batches;
       }
-      if (response.errors.length === 0) {
-        onPrewritten(state, batch, response);
-        return undefined;
-      }
-      const { failure, assertion, locks: blockingLocks, isPermanent, provesNotApplied } = classifyKeyErrors(
-        state,
-        response.errors,
-      );
-      const { pastUndeterminedReason } = operation;
-      batch.isRejected = pastUndeterminedReason === undefined && !batch.isRetry &&
-        (failure === undefined || failure.kind === "write-conflict");
-      // Receiving a response cleared the undetermined flag. Set it again unless this key error proves that
-      // the earlier attempt cannot commit. After an RPC failure the request may still be in flight, so only a
-      // permanent error proves that. After StaleCommand or RegionNotFound, any error that shows that the
-      // attempt was not applied is enough.
-      const earlierAttemptCannotCommit = pastUndeterminedReason === "in-flight"
-        ? isPermanent
-        : provesNotApplied;
-      if (pastUndeterminedReason !== undefined && !earlierAttemptCannotCommit) {
-        operation.markUndetermined(pastUndeterminedReason);
-      }
-      if (failure !== undefined) {
-        if (await replaceConstraintCheck(state, { batch, failure }, operation)) continue;
-        throw failure;
-      }
-      if (assertion !== undefined) state.assertionError ??= assertion;
-      const [blocker] = blockingLocks;
-      if (blocker === undefined) return undefined;
-      if (lockInserts !== undefined) {
-        await lockInserts(blockingLocks.map(({ key }) => key), operation);
-        continue;
-      }
-      // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join
-      // that queue and would starve.
-      const { abortOnLockWait = false, isContended = false } = state.options;
-      const hasLockQueue = (isContended && isPessimisticLock(blocker)) ||
-        (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
-      if (abortOnLockWait && hasLockQueue) throw lockConflictError(state.options.txn, blocker);
-      if (lockWait === undefined) {
-        lockWait = locks.lockWaits.watch(startTs);
-        state.blockedBatches++;
-      }
-      lockWait.update(blockingLocks);
-      const waitMs = await locks.resolveForWrite(
-        blockingLocks,
-        { startTs, context, releasesRegion: true },
-        operation,
-      );
-      if (waitMs > 0) {
-        // If there are other batches, their prewrite locks may block other transactions during this wait.
-        const hasOtherBatches = batch.mutations.length < state.options.mutations.length;
-        if (abortOnLockWait && (hasOtherBatches || isContended)) {
-          throw lockConflictError(state.options.txn, blocker);
-        }
-        const cause = lockWaitError(state.options.txn, blocker, "the prewrite is blocked");
-        await operation.backoffs.wait("txnLock", cause, { regionId: batch.region.id, maxMs: waitMs });
-      }
+      if (response.errors.length === 0) return void onPrewritten(state, batch, response);
+      if (!await handleKeyErrors(state, { batch, errors: response.errors }, operation)) return undefined;
     }
   } catch (error) {
     if (batch.isRejected === true && error instanceof WriteConflictError) {
@@ -283,11 +250,72 @@ async function prewriteBatch(
     }
     throw error;
   } finally {
-    if (lockWait !== undefined) {
-      lockWait.done();
+    if (batch.lockWait !== undefined) {
+      batch.lockWait.done();
       state.blockedBatches--;
     }
   }
+}
+
+/**
+ * Resolves or waits for the locks that block a batch, and returns whether to send it again. A failed assertion
+ * is only recorded. Throws for any other key error.
+ */
+async function handleKeyErrors(
+  state: CommitState,
+  { batch, errors }: { readonly batch: PrewriteBatch; readonly errors: PrewriteResponse["errors"] },
+  operation: Operation,
+): Promise<boolean> {
+  const { txn, lockInserts, abortOnLockWait = false, isContended = false } = state.options;
+  const { locks, startTs, context } = txn;
+  const { failure, assertion, locks: blockingLocks, isPermanent, provesNotApplied } = classifyKeyErrors(
+    state,
+    errors,
+  );
+  const { pastUndeterminedReason } = operation;
+  batch.isRejected = pastUndeterminedReason === undefined && !batch.isRetry &&
+    (failure === undefined || failure.kind === "write-conflict");
+  // Receiving a response cleared the undetermined flag. Set it again unless this key error proves that the
+  // earlier attempt cannot commit. After an RPC failure the request may still be in flight, so only a permanent
+  // error proves that. After StaleCommand or RegionNotFound, any error that shows that the attempt was not
+  // applied is enough.
+  const earlierAttemptCannotCommit = pastUndeterminedReason === "in-flight" ? isPermanent : provesNotApplied;
+  if (pastUndeterminedReason !== undefined && !earlierAttemptCannotCommit) {
+    operation.markUndetermined(pastUndeterminedReason);
+  }
+  if (failure !== undefined) {
+    if (await replaceConstraintCheck(state, { batch, failure }, operation)) return true;
+    throw failure;
+  }
+  if (assertion !== undefined) state.assertionError ??= assertion;
+  const [blocker] = blockingLocks;
+  if (blocker === undefined) return false;
+  if (lockInserts !== undefined) {
+    await lockInserts(blockingLocks.map(({ key }) => key), operation);
+    return true;
+  }
+  // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join that
+  // queue and would starve.
+  const hasLockQueue = (isContended && isPessimisticLock(blocker)) ||
+    (batch.holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
+  if (abortOnLockWait && hasLockQueue) throw lockConflictError(txn, blocker);
+  if (batch.lockWait === undefined) {
+    batch.lockWait = locks.lockWaits.watch(startTs);
+    state.blockedBatches++;
+  }
+  batch.lockWait.update(blockingLocks);
+  const waitMs = await locks.resolveForWrite(
+    blockingLocks,
+    { startTs, context, releasesRegion: true },
+    operation,
+  );
+  if (waitMs <= 0) return true;
+  // If there are other batches, their prewrite locks may block other transactions during this wait.
+  const hasOtherBatches = batch.mutations.length < state.options.mutations.length;
+  if (abortOnLockWait && (hasOtherBatches || isContended)) throw lockConflictError(txn, blocker);
+  const cause = lockWaitError(txn, blocker, "the prewrite is blocked");
+  await operation.backoffs.wait("txnLock", cause, { regionId: batch.region.id, maxMs: waitMs });
+  return true;
 }
 
 /**
@@ -311,7 +339,7 @@ async function replaceConstraintCheck(
   return true;
 }
 
-async function sendPrewrite(
+function sendPrewrite(
   state: CommitState,
   batch: PrewriteBatch,
   operation: Operation,
@@ -320,25 +348,7 @@ async function sendPrewrite(
   const { sender } = session.routing;
   const body = prewriteBody(state, batch, hasPrimary(state, batch));
   const request = sender.request(COMMANDS.KvPrewrite, body, { context, isRetry: batch.isRetry });
-  const attempts = operation.attempts;
-  try {
-    return await sender.send(batch.region, request, operation);
-  } catch (error) {
-    if (!isUndeterminedError(error, operation) || state.commitsInPrewrite) throw error;
-    // In 2PC a prewrite is idempotent and is not the commit point, so it is safe to retry.
-    operation.clearUndetermined();
-    await operation.backoffs.wait("regionMiss", error, { regionId: batch.region.id });
-    return STALE;
-  } finally {
-    if (operation.attempts > attempts && !batch.isSent) {
-      batch.isSent = true;
-      state.unsentKeys -= batch.mutations.length;
-    }
-    // An earlier attempt may have been applied: set is_retry_request.
-    if (operation.attempts > attempts + 1 || operation.pastUndeterminedReason === "in-flight") {
-      batch.isRetry = true;
-    }
-  }
+  return sender.send(batch.region, request, operation);
 }
 
 function onPrewritten(state: CommitState, batch: PrewriteBatch, response: PrewriteResponse): void {
@@ -434,6 +444,10 @@ export interface PrewriteBatch extends BatchStatus {
   isRetry: boolean;
   /** The undetermined state of the batch that this one was regrouped from. */
   readonly undeterminedReason: UndeterminedReason | undefined;
+  /** Set once the batch has waited for a lock. */
+  lockWait?: LockWaitHandle;
+  /** The owner of the first lock that blocked the batch. */
+  holderTs?: bigint;
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */

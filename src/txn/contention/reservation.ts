@@ -140,11 +140,17 @@ export class Reservation implements AttemptHooks {
     if (this.#state.permit !== undefined) this.#tasks.push(done);
   }
 
-  async beforeCommit(data: TransactionData, operation: Operation): Promise<boolean> {
-    const { txn, settings, locks, buffer } = data;
+  beforeCommit(data: TransactionData, operation: Operation): boolean | Promise<boolean> {
+    const { contention, prediction } = this.#options;
+    contention.addLocalTxn(data.txn.startTs);
+    const isAlone = contention.queue.isIdle && !this.#enclosing;
+    if (!prediction && (isAlone || data.buffer.keyCount > MAX_CLAIMS)) return false;
+    return this.#checkContention(data, operation);
+  }
+
+  async #checkContention(data: TransactionData, operation: Operation): Promise<boolean> {
+    const { txn, settings, locks } = data;
     const { contention, contention: { queue, remoteKeys }, canRetry, canLock, prediction } = this.#options;
-    contention.addLocalTxn(txn.startTs);
-    if (!prediction && ((queue.isIdle && !this.#enclosing) || buffer.keyCount > MAX_CLAIMS)) return false;
     await this.#awaitPredecessors(operation);
     const { keys, sentinelKey } = this.#accessed = readWriteSetOf(data, this.#options);
     const claims = Array.from(keys, ([key, access]) => ({ key, isWrite: access !== "read" }));

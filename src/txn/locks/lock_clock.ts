@@ -38,13 +38,14 @@ export class LockClock implements Oracle {
   }
 
   /** Fetches a new timestamp and caches it. */
-  async timestamp(operation: Operation): Promise<Timestamp> {
+  timestamp(operation: Operation): Promise<Timestamp> {
     // Taken before the request, so that the age is never underestimated.
     const at = operation.environment.clock.now();
-    const ts = await this.#oracle.timestamp(operation);
-    this.first ??= ts;
-    if (this.#last === undefined || ts > this.#last.ts) this.#last = { ts, at };
-    return ts;
+    return this.#oracle.timestamp(operation).then((ts) => {
+      this.first ??= ts;
+      if (this.#last === undefined || ts > this.#last.ts) this.#last = { ts, at };
+      return ts;
+    });
   }
 
   /** Like {@linkcode LockClock.assertIssued}, but also rejects a Unix time passed as a timestamp. */

@@ -67,8 +67,9 @@ export class PessimisticLocks {
   readonly #undetermined = new KeySet();
   /** Created when a request is abandoned or a lock is rolled back. */
   #cleanup: AbandonedLockRequests | undefined;
-  /** The keys of the running lock call. */
-  #requestedKeys: KeySet | undefined;
+  /** The keys of the running lock call, and their index, which is built on first use. */
+  #requested: readonly Uint8Array[] = NO_KEYS;
+  #requestedSet: KeySet | undefined;
   #lazyMutex: Semaphore | undefined;
   #statementLocks: StatementLocks | undefined;
   #preLocks: KeyMap<LockedKey> | undefined;
@@ -160,14 +161,16 @@ export class PessimisticLocks {
     operation: Operation,
   ): Promise<LockedKey[]> {
     // Serialize lock calls: the first one chooses the primary.
-    const permit = await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION);
+    const permit = (operation.deadline.isAborted ? undefined : this.#mutex.tryAcquire()) ??
+      await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION);
     try {
       const unlockedTargets = targets.filter(({ key }) =>
         options.isPreLock === true ? !this.isPreLocked(key) : needsLock(this.heldLock(key), options.isShared)
       );
       return await this.#lock(unlockedTargets, options, operation);
     } finally {
-      this.#requestedKeys = undefined;
+      this.#requested = NO_KEYS;
+      this.#requestedSet = undefined;
       permit.release();
     }
   }
@@ -194,7 +197,7 @@ export class PessimisticLocks {
     const primary = this.#primary;
     if (primary === undefined || !this.isPreLocked(primary)) return;
     const isKept = (key: Uint8Array): boolean =>
-      keptKeys?.has(key) || this.#requestedKeys?.has(key) || (keepsPrimary && equalBytes(key, primary));
+      keptKeys?.has(key) || this.#isRequested(key) || (keepsPrimary && equalBytes(key, primary));
     this.#startRollback([...this.#preLocks?.keys() ?? []].filter((key) => !isKept(key)));
     if (!keepsPrimary) this.#forgetPrimary();
   }
@@ -280,7 +283,7 @@ export class PessimisticLocks {
       txn: this.#txn,
       isHeld: (key) =>
         this.#held.has(key) || this.#statementLocks?.has(key) === true || this.isPreLocked(key),
-      isRequested: (key) => this.#requestedKeys?.has(key) === true,
+      isRequested: (key) => this.#isRequested(key),
       settled: () => this.settled(),
     });
   }
@@ -305,7 +308,7 @@ export class PessimisticLocks {
     // TiKV would make a shared lock wait for the transaction's own exclusive one.
     if (options.isShared) this.#startRollback(keys.filter((key) => this.isPreLocked(key)));
     if (this.#cleanup !== undefined) await this.#cleanup.wait(keys, operation);
-    this.#requestedKeys = new KeySet(keys);
+    this.#requested = keys;
     const hadPrimary = this.#primary !== undefined;
     let locked: LockedKey[] = [];
     try {
@@ -438,7 +441,7 @@ export class PessimisticLocks {
     if (issued !== undefined) await issued;
     this.#raiseForUpdateTs(forUpdateTs);
     const primary = this.#primary as Uint8Array;
-    const locked = new KeyMap<LockedKey>();
+    const locked = new Map<LockTarget, LockedKey>();
     const isFirstLock = targets.length === 1 && this.size === 0 && this.#undetermined.size === 0 &&
       !this.hasPreLocks && options.isInCommit !== true;
     const [first] = targets as [LockTarget];
@@ -458,7 +461,7 @@ export class PessimisticLocks {
       isFirstLock,
       allowsConflict: options.isFair && targets.length === 1 && !options.isShared,
       onLocked: (key) => {
-        locked.set(key.target.key, key);
+        locked.set(key.target, key);
         this.#raiseForUpdateTs(key.forUpdateTs);
         if (key.conflictTs > 0n) this.#isContended = true;
         const isMissing = options.locksOnlyIfExists && key.exists !== true;
@@ -475,18 +478,18 @@ export class PessimisticLocks {
     try {
       await sendLocks(call, targets, child);
     } catch (error) {
-      if (isResponseConclusive && this.#requestedKeys?.size === 1) this.#undetermined.delete(first.key);
+      if (isResponseConclusive && this.#requested.length === 1) this.#undetermined.delete(first.key);
       throw error;
     } finally {
       operation.join(child);
     }
     if (locked.size < targets.length) {
       this.#isContended = true;
-      for (const { key } of isResponseConclusive ? settled : []) {
-        if (!locked.has(key)) this.#undetermined.delete(key);
+      for (const target of isResponseConclusive ? settled : []) {
+        if (!locked.has(target)) this.#undetermined.delete(target.key);
       }
     }
-    return targets.map(({ key }) => locked.get(key)).filter((lock) => lock !== undefined);
+    return targets.map((target) => locked.get(target)).filter((lock) => lock !== undefined);
   }
 
   #record(locked: readonly LockedKey[], options: LockCallOptions): void {
@@ -558,6 +561,10 @@ export class PessimisticLocks {
     return keys;
   }
 
+  #isRequested(key: Uint8Array): boolean {
+    return this.#requested.length > 0 && (this.#requestedSet ??= new KeySet(this.#requested)).has(key);
+  }
+
   #setPrimary(key: Uint8Array): void {
     this.#primary = key;
     this.#statementLocks?.choosePrimary(key);
@@ -609,4 +616,5 @@ export function needsLock(held: HeldLock | undefined, isShared: boolean): boolea
   );
 }
 
+const NO_KEYS: readonly Uint8Array[] = [];
 const MUTEX_WAIT_ACTION = "wait for other lock calls";

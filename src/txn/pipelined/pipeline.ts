@@ -15,6 +15,7 @@ import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitMutation } from "../commit/commit_state.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { TxnContext } from "../context.ts";
+import type { TxnSession } from "../session.ts";
 import { FlushedRanges, flushWrites, iterateMutations } from "./flush.ts";
 import { readFlushed } from "./flushed.ts";
 import type { PipelinedSettings } from "./options.ts";
@@ -27,7 +28,7 @@ import {
 } from "./resolve.ts";
 
 export interface PipelineDependencies {
-  readonly txn: TxnContext;
+  readonly txn: TxnContext<TxnSession>;
   readonly settings: PipelinedSettings;
   /** The transaction's write buffer, which each flush empties. */
   readonly buffer: WriteBuffer;
@@ -49,7 +50,7 @@ interface RunningFlush {
 
 /** The flush state of one pipelined transaction. */
 export class Pipeline {
-  readonly txn: TxnContext;
+  readonly txn: TxnContext<TxnSession>;
   /** Makes the caller's write loop yield to the event loop. */
   readonly timeSlicer: TimeSlicer;
   readonly #deps: PipelineDependencies;

@@ -10,11 +10,12 @@ import { type RangeShard, runShards, shardRange } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnContext } from "../context.ts";
+import type { TxnSession } from "../session.ts";
 import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { toWriteError } from "../locks/write_error.ts";
 
 export interface FlushedLocks {
-  readonly txn: TxnContext;
+  readonly txn: TxnContext<TxnSession>;
   /** Ranges that cover all flushed keys. */
   readonly ranges: readonly KeyRange[];
   /** 0 rolls the locks back. */
@@ -63,7 +64,7 @@ export async function resolveFlushed(
  * request cannot commit a partly rolled-back transaction.
  */
 export async function rollBackPrimary(
-  txn: TxnContext,
+  txn: TxnContext<TxnSession>,
   primary: Uint8Array,
   operation: Operation,
 ): Promise<void> {
@@ -90,7 +91,7 @@ export interface BroadcastStatus {
  * ignored. The primary must already have this status.
  */
 export async function broadcast(
-  { session, startTs }: Pick<TxnContext, "session" | "startTs">,
+  { session, startTs }: Pick<TxnContext<TxnSession>, "session" | "startTs">,
   status: BroadcastStatus,
   operation: Operation,
 ): Promise<void> {
@@ -117,7 +118,7 @@ export async function broadcast(
 
 /** Broadcasts in the background after a delay, unless the client closes first. */
 export function scheduleBroadcast(
-  txn: Pick<TxnContext, "session" | "startTs">,
+  txn: Pick<TxnContext<TxnSession>, "session" | "startTs">,
   status: BroadcastStatus,
   delayMs: number = 0,
 ): void {

@@ -24,6 +24,7 @@ import { runShards, shardRange } from "../../plan/shard.ts";
 import { SCAN_OPTIONS_SCHEMA } from "../../plan/scan_options.ts";
 import type { Entry, Timestamp } from "../../types.ts";
 import type { TxnContext } from "../context.ts";
+import type { TxnSession } from "../session.ts";
 import type { LockWaitLimit } from "../locks/resolve_pass.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { readConflictError } from "./conflict.ts";
@@ -34,7 +35,7 @@ import type { CountRead, KeyRead, RangeRead, Reads } from "./read_set.ts";
 export type ValidationSource = (ts: Timestamp, limitLockWait: LockWaitLimit) => SnapshotSource;
 
 export interface Validation extends Reads {
-  readonly txn: TxnContext;
+  readonly txn: TxnContext<TxnSession>;
   readonly sourceAt: ValidationSource;
   readonly sizeBytes: number;
   /**

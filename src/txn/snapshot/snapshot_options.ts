@@ -168,13 +168,15 @@ export function checkSnapshotOptions(
 export function txnSnapshotSettings(
   context: ContextFields | undefined,
   routes: ReplicaPolicy | undefined,
+  { details, waitsForTso }: Partial<Pick<SnapshotSettings, "details" | "waitsForTso">> = {},
 ): SnapshotSettings {
   return {
     context: context && pickContextOptions(context),
     routes,
     firstAttemptTimeoutMs: undefined,
     cacheBytes: DEFAULT_CACHE_BYTES,
-    details: undefined,
+    details,
+    waitsForTso,
   };
 }
 

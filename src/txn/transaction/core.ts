@@ -17,6 +17,7 @@ import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { TikvError } from "../../errors.ts";
 import { observeCall, runOperation, spanFor } from "../../observe/lifecycle.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
+import type { TxnSession } from "../session.ts";
 import type { TxnSettings } from "./options.ts";
 import { WriteBuffer } from "../buffer/buffer.ts";
 import { startInBackground } from "../background.ts";
@@ -42,7 +43,7 @@ import type { SnapshotSource } from "./source.ts";
 import { type WriteGuard, WriteGuards } from "./write_guards.ts";
 
 export interface TransactionCoreOptions {
-  readonly txn: TxnContext;
+  readonly txn: TxnContext<TxnSession>;
   readonly settings: TxnSettings;
   /** The start timestamp, or an earlier one from the `startTs` option. */
   readonly readTs: Timestamp;
@@ -55,7 +56,7 @@ export interface TransactionCoreOptions {
 
 /** Owns a transaction's state machine (see `state.ts`) and releases its resources when it ends. */
 export class TransactionCore implements CommitContext {
-  readonly txn: TxnContext;
+  readonly txn: TxnContext<TxnSession>;
   readonly settings: TxnSettings;
   readonly buffer: WriteBuffer;
   readonly locks: PessimisticLocks;
@@ -206,7 +207,9 @@ export class TransactionCore implements CommitContext {
   /** Runs a foreground step and records its duration in `details`. */
   measured<T>(step: TransactionStep, operation: Operation, work: () => Promise<T>): Promise<T> {
     const { details } = this.settings;
-    return measureStep({ details, session: this.txn.session }, { step, operation }, work);
+    return details === undefined
+      ? work()
+      : measureStep({ details, session: this.txn.session }, { step, operation }, work);
   }
 
   /** Runs the step that acquires pre-locks. */
@@ -257,13 +260,13 @@ export class TransactionCore implements CommitContext {
    * Commits after the callback of `client.transaction()` returns, unless the callback has already committed
    * or rolled back.
    */
-  async finish(operation: Operation): Promise<void> {
+  finish(operation: Operation): Promise<unknown> {
     this.#calls.detach();
-    if (this.#commitResult !== undefined) return void await this.#commitResult;
+    if (this.#commitResult !== undefined) return this.#commitResult;
     if (this.#rollback !== undefined) {
-      return await this.#rollback.then(() => confirmLockValues(this, operation));
+      return this.#rollback.then(() => confirmLockValues(this, operation));
     }
-    await this.#startCommit((work) => {
+    return this.#startCommit((work) => {
       const commit = () => work(operation);
       const runInSpan = spanFor(this.txn.session, "txn.commit");
       return observeCall(

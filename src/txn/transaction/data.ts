@@ -9,6 +9,7 @@ import type { BackgroundTask, TxnContext } from "../context.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { ValidationSource } from "../serializable/validation.ts";
+import type { TxnSession } from "../session.ts";
 import type { TxnSettings } from "./options.ts";
 import type { TransactionReads } from "./reads.ts";
 import type { WriteGuards } from "./write_guards.ts";
@@ -18,7 +19,7 @@ import type { WriteGuards } from "./write_guards.ts";
  * lifecycle state.
  */
 export interface TransactionData {
-  readonly txn: TxnContext;
+  readonly txn: TxnContext<TxnSession>;
   readonly settings: TxnSettings;
   readonly buffer: WriteBuffer;
   readonly locks: PessimisticLocks;

@@ -119,15 +119,16 @@ async function lockPessimistic(
   statement?.onLocked(locked);
   const result = new KeyMap<LockedValue>();
   for (const { target: { key, shouldNotExist }, exists = false, value, forUpdateTs: ts } of locked) {
-    result.set(key, { exists, value });
+    if (resultKind !== "nothing") result.set(key, { exists, value });
     // A successful lock with the NotExist assertion shows the caller that the key is absent. Record that as a
     // read, since the caller may rely on it even if the insert is undone.
     if (shouldNotExist) log?.addKey({ key, exists: false, value: undefined, ts });
     if (validationMode === "nothing" || log === undefined || isWritten(data, key)) continue;
     log.addKey({ key, exists, value: validationMode === "values" ? value : undefined, ts });
   }
+  if (resultKind === "nothing") return result;
   // Read the keys that were already locked; no other transaction can have written them since.
-  const alreadyLockedKeys = resultKind === "nothing" ? [] : keys.filter((key) => !result.has(key));
+  const alreadyLockedKeys = keys.filter((key) => !result.has(key));
   if (alreadyLockedKeys.length > 0) {
     const storedValues = await data.reads.batchGet(alreadyLockedKeys, {
       operation,

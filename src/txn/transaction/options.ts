@@ -281,6 +281,12 @@ export interface TxnSettings extends ValidatedBeginOptions {
   readonly limits: BufferLimits;
 }
 
+/** Validated {@linkcode TransactionOptions}. */
+export interface RetriedSettings extends TxnSettings {
+  readonly maxAttempts: number;
+  readonly pessimisticAfter: number | undefined;
+}
+
 type ClientDefaults = Pick<Settings, "maxEntryBytes" | "labels" | "isolation">;
 
 export function checkBeginOptions(options: BeginOptions, client: ClientDefaults): TxnSettings {
@@ -290,7 +296,7 @@ export function checkBeginOptions(options: BeginOptions, client: ClientDefaults)
 export function checkTransactionOptions(
   options: TransactionOptions,
   client: ClientDefaults,
-): TxnSettings & { readonly maxAttempts: number; readonly pessimisticAfter: number | undefined } {
+): RetriedSettings {
   return withDerivedSettings(TRANSACTION_OPTIONS_SCHEMA.read(OPTIONS_LABEL, options), client);
 }
 

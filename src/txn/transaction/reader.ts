@@ -14,6 +14,7 @@ import {
   createReadNames,
   type PageOpener,
   type ReadNames,
+  type ReadValue,
   TypedReader,
 } from "../../plan/typed_reader.ts";
 import type { CallOptions } from "../../types.ts";
@@ -42,7 +43,7 @@ export class TransactionSource implements ByteSource {
     return this.#core.txn.session.settings.environment.clock;
   }
 
-  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<Uint8Array | undefined> {
+  get(key: Uint8Array, name: string, options: CallOptions | undefined): Promise<ReadValue | undefined> {
     checkCallOptions(options);
     const core = this.#core;
     assertKeySize(core.txn.session.settings, key);

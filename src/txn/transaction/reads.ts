@@ -115,22 +115,21 @@ export class TransactionReads {
     return this.statement === undefined ? this.snapshot : await this.statement.source(operation);
   }
 
-  async get(
-    key: Uint8Array,
-    { operation, writes, validation }: TransactionRead,
-  ): Promise<Uint8Array | undefined> {
+  get(key: Uint8Array, read: TransactionRead): Promise<{ readonly value: Uint8Array } | undefined> {
+    const { operation, writes, validation } = read;
     const pendingWrite = writes.get(key);
-    if (pendingWrite?.kind === "value") return pendingWrite.value;
-    if (pendingWrite?.kind === "tombstone") return undefined;
+    if (pendingWrite?.kind === "value") return Promise.resolve(pendingWrite);
+    if (pendingWrite?.kind === "tombstone") return Promise.resolve(undefined);
     const log = validation === "nothing" ? undefined : this.log;
-    const source = this.needsCurrentRead(key)
-      ? this.forUpdateSnapshot()
-      : this.statement === undefined
-      ? this.snapshot
-      : await this.source(operation);
-    const value = (await source.getVersioned(key, operation))?.value;
-    log?.addKey(toKeyRead(key, { value, validation, ts: source.ts }));
-    return value;
+    const readFrom = (source: SnapshotSource): ReturnType<SnapshotSource["getVersioned"]> => {
+      const pending = source.getVersioned(key, operation);
+      return log === undefined ? pending : pending.then((result) => {
+        log.addKey(toKeyRead(key, { value: result?.value, validation, ts: source.ts }));
+        return result;
+      });
+    };
+    if (this.needsCurrentRead(key)) return readFrom(this.forUpdateSnapshot());
+    return this.statement === undefined ? readFrom(this.snapshot) : this.source(operation).then(readFrom);
   }
 
   /** Omits missing keys. */

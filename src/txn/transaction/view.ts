@@ -396,12 +396,13 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
           return locked.get(encoded)?.value;
         }
         const validationMode = this.#isUnvalidated ? "nothing" : "values";
-        return await core.run(
+        const result = await core.run(
           name,
           call,
           (operation) =>
             core.reads.get(encoded, { operation, writes: core.buffer, validation: validationMode }),
         );
+        return result?.value;
       };
       const encode = (value: Changed<V>): Uint8Array | undefined =>
         value === undefined ? undefined : codec.encodeValue(value);

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { sendItems, sendRange, sendToKey } from "../../../src/plan/dispatch.ts";
-import { batchByBytes, batchByCount, shardRange } from "../../../src/plan/shard.ts";
+import { batchByBytes, batchByCount, shardItems, shardRange } from "../../../src/plan/shard.ts";
 import { STALE } from "../../../src/region/send.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { FakeRegions, operationOn } from "../../helpers/fake_regions.ts";
@@ -120,4 +120,25 @@ test("[RAW-011] sendRange() locates the regions of a long range in batches and s
   assert.equal(handled, 6);
   assert.deepEqual(regions.targets.sort(), ["-b", "b-d", "d-e", "d-f", "e-f", "f-h", "h-"]);
   assert.ok(regions.maxInFlight <= 4);
+});
+
+test("shardItems() groups synchronously if all regions are cached, and otherwise loads them", async () => {
+  const regions = new FakeRegions(["b", "d"], () => response);
+  const keys = ["a", "a2", "c", "a3", "e", "c2"].map((key) => utf8Encode(key));
+  const located = await Promise.all(keys.map((key) => regions.locate(key)));
+  const shard = (cachedKeys: number) =>
+    shardItems(keys, {
+      regions: Object.assign(Object.create(null), {
+        peek: (key: Uint8Array) => located.slice(0, cachedKeys)[keys.indexOf(key)],
+        groupKeys: regions.groupKeys.bind(regions),
+      }),
+      operation: operationOn(),
+      keyOf: (key) => key,
+      toBatches: (items) => batchByCount(items, 2),
+    });
+  const [cached, loading] = [shard(keys.length), shard(keys.length - 1)];
+  assert.ok(Array.isArray(cached) && !Array.isArray(loading));
+  const batches = cached.map(({ items }) => items.map((key) => utf8Decode(key)));
+  assert.deepEqual(batches, [["a", "a2"], ["a3"], ["c", "c2"], ["e"]]);
+  assert.deepEqual(await loading, cached);
 });
