@@ -46,19 +46,17 @@ export class RegionSender {
    * looked up again. If a write's response is lost, retries an idempotent write and otherwise throws an
    * `UndeterminedError`.
    */
-  async send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | Stale> {
-    const response = this.sendToLeader(region, request, operation);
-    if (response === undefined) {
-      return await new RegionCall(this.#options, { region, request, operation }, this.#outages).run();
-    }
-    let result: O;
+  send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | Stale> {
+    // Not async: a reaction costs half as much as a frame, and this runs for every request.
     try {
-      result = await response;
+      return this.sendToLeader(region, request, operation)?.then((response) => {
+        const args = { region, request, operation };
+        return this.accept(args, response) ?? this.retry(args, { response });
+      }, (error) => this.retry({ region, request, operation }, { error })) ??
+        new RegionCall(this.#options, { region, request, operation }, this.#outages).run();
     } catch (error) {
-      return await this.retry({ region, request, operation }, { error });
+      return Promise.reject(error);
     }
-    const args = { region, request, operation };
-    return this.accept(args, result) ?? await this.retry(args, { response: result });
   }
 
   /**
