@@ -47,7 +47,7 @@ export declare class Deadline {
   throwIfOver(action: string): void;
   timeoutError(action: string, cause?: unknown): TimeoutError;
   race<T>(promise: Promise<T>, action: string): Promise<T>;
-  onExpired(action: string, callback: (reason: unknown) => void): () => void;
+  onExpired(action: string, callback: (reason: unknown) => void, timers?: Pick<Clock, "timer">): () => void;
   onOver(action: string, callback: (reason: unknown) => void): () => void;
   sleep(ms: number, action: string): Promise<void>;
 }
