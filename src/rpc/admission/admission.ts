@@ -17,10 +17,14 @@ export class Admission {
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
   constructor(deps: QueueDeps) {
-    this.starts = new StartQueue({ ...deps, isEveryStoreShedding: () => this.#isEveryStoreShedding() });
+    this.starts = new StartQueue({
+      ...deps,
+      isEveryStoreShedding: () => this.#isEveryStoreShedding(),
+      transactionMs: () => this.#transactionMs(),
+    });
     this.#deps = {
       ...deps,
-      onProgress: (isStart) => this.starts.onProgress(isStart),
+      onTransaction: () => this.starts.onAdmitted(),
       waitingStarts: ({ labels }) =>
         labels.lane === "writes" ? this.starts.queue.length / this.#stores.size : 0,
     };
@@ -83,6 +87,13 @@ export class Admission {
   #isEveryStoreShedding(): boolean {
     for (const { writes } of this.#stores.values()) if (!writes.isShedding) return false;
     return this.#stores.size >= Math.max(1, this.knownStores?.size ?? 0);
+  }
+
+  /** The least time that a transaction needs at any store. */
+  #transactionMs(): number {
+    let ms = Infinity;
+    for (const { writes } of this.#stores.values()) ms = Math.min(ms, writes.transactionMs);
+    return ms === Infinity ? 0 : ms;
   }
 
   #open(address: string): { readonly reads: Lane; readonly writes: Lane } {

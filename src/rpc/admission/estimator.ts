@@ -16,6 +16,10 @@ export class Flow {
   /** The lowest latency in the current interval, and when that request was sent. */
   lowestMs = Infinity;
   lowestSentAt = 0;
+  /** The lowest latency in the latest interval that had one. */
+  latencyMs = 0;
+  /** When a request was last served, or the flow last stopped being empty. */
+  movedAt = 0;
 
   get inFlight(): number {
     return Math.min(this.pending, this.sent - this.served);
@@ -38,6 +42,8 @@ export class Estimator {
   /** The lowest latency of the slowest flow, and when that request was sent. */
   latencyMs = 0;
   sentAt = 0;
+  /** The latency to expect in the flows that had no response in the latest interval. It may be a lock wait. */
+  pendingMs = 0;
   /** The lowest that `latencyMs` has ever been, and what it was before it began to rise. */
   lowestMs = Infinity;
   restingMs = 0;
@@ -72,7 +78,8 @@ export class Estimator {
   }
 
   /** Counts a request, and returns its sequence number. */
-  onSent(flow: Flow): number {
+  onSent(flow: Flow, now: number): number {
+    if (flow.inFlight === 0) flow.movedAt = now;
     this.inFlight++;
     flow.pending++;
     return ++flow.sent;
@@ -88,6 +95,7 @@ export class Estimator {
     this.#end(flow, sequence);
     this.#served++;
     if (sequence < flow.served) return false;
+    flow.movedAt = now;
     if (now - sentAt <= flow.lowestMs) {
       flow.lowestMs = now - sentAt;
       flow.lowestSentAt = sentAt;
@@ -112,10 +120,15 @@ export class Estimator {
     this.#startedAt = now;
     this.latencyMs = MIN_LATENCY_MS;
     this.sentAt = now;
+    this.pendingMs = 0;
     this.#flows.forEach((flow) => {
       if (flow.lowestMs !== Infinity && flow.lowestMs > this.latencyMs) {
         this.latencyMs = flow.lowestMs;
         this.sentAt = flow.lowestSentAt;
+      }
+      if (flow.lowestMs !== Infinity) flow.latencyMs = flow.lowestMs;
+      else if (flow.inFlight > 0) {
+        this.pendingMs = Math.max(this.pendingMs, flow.latencyMs, now - flow.movedAt);
       }
       flow.lowestMs = Infinity;
     });

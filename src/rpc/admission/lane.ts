@@ -13,8 +13,8 @@ import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } fr
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
-  /** Called after a waiting request has passed or failed. `isStart` if a transaction has sent its first. */
-  readonly onProgress: (isStart: boolean) => void;
+  /** Called when a transaction sends its first request. */
+  readonly onTransaction: () => void;
   /** The lane's share of the transactions that wait to start. */
   readonly waitingStarts: (lane: Lane) => number;
 }
@@ -50,7 +50,7 @@ export class Permit implements Sample {
     this.command = command;
     this.work = operation.existingWork;
     this.flow = estimator.flow(flowIndexOf(command, priority));
-    this.sequence = estimator.onSent(this.flow);
+    this.sequence = estimator.onSent(this.flow, now);
     this.inFlightAtSend = estimator.inFlight;
     this.sentAt = now;
     this.expiresAt = Math.min(operation.deadline.at, this.work?.deadline?.at ?? Infinity);
@@ -113,6 +113,12 @@ export class Lane implements Outlet<WaitingRequest> {
     return this.window.state === "limited" && this.queue.length > 0 && this.queue.isShedding;
   }
 
+  /** The time that a transaction should have left when it sends its first request. */
+  get transactionMs(): number {
+    const { inFlight, rate } = this.estimator;
+    return this.window.state === "limited" ? inFlight / rate * (this.#roundTrips + WRITE_MARGIN) : 0;
+  }
+
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
     const { window, window: { state }, queue } = this;
@@ -139,7 +145,6 @@ export class Lane implements Outlet<WaitingRequest> {
         timer?.cancel();
         this.window.onWaited(this.#deps.clock.now());
         resolve(error ?? waiter.permit as Permit);
-        this.#deps.onProgress(work.isTransaction && !waiter.isStarted && error === undefined);
       });
     });
   }
@@ -178,7 +183,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (command.isWrite && Math.min(latencyMs, this.estimator.latencyMs) > expiresAt - startedAt) {
       return Infinity;
     }
-    if (operation.work.isTransaction && !isStarted) return latencyMs * (this.#roundTrips + WRITE_MARGIN);
+    if (operation.work.isTransaction && !isStarted) return this.transactionMs;
     return latencyMs * (command.isWrite ? WRITE_MARGIN : 1);
   }
 
@@ -218,6 +223,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.#lockRequests++;
       if (work !== undefined) work.hasLocks = true;
     }
+    if (work?.isTransaction === true && !work.isStarted) this.#deps.onTransaction();
     work?.start();
     this.window.onSent(now);
     return new Permit(this, request, now);

@@ -9,6 +9,7 @@ import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, Waiter } from "./q
 
 export interface StartQueueDeps extends QueueDeps {
   readonly isEveryStoreShedding: () => boolean;
+  readonly transactionMs: () => number;
 }
 
 export class StartQueue implements Outlet<Waiter> {
@@ -16,8 +17,9 @@ export class StartQueue implements Outlet<Waiter> {
   readonly windowSize = undefined;
   readonly queue: AdmissionQueue<Waiter>;
   readonly #deps: StartQueueDeps;
-  /** How many transactions may start while every store is shedding. */
+  /** How many waiters may start now, and when the last one did. */
   #credit = 0;
+  #passedAt = -Infinity;
 
   constructor(deps: StartQueueDeps) {
     this.#deps = deps;
@@ -26,10 +28,8 @@ export class StartQueue implements Outlet<Waiter> {
 
   /** Returns a promise if the transaction must wait. */
   enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined {
-    if (this.queue.length === 0 && !this.#deps.isEveryStoreShedding()) {
-      this.#credit = 0;
-      return undefined;
-    }
+    if (!this.#deps.isEveryStoreShedding()) return undefined;
+    if (this.queue.length === 0) this.#credit = 0;
     const { startedAt, at: expiresAt, token: signal } = deadline;
     const waiter = new Waiter({ rank: rankOf(priority), startedAt, expiresAt, signal, bytes: 0 });
     return new Promise((resolve, reject) => {
@@ -40,15 +40,17 @@ export class StartQueue implements Outlet<Waiter> {
     });
   }
 
-  /** Called when a request has left a store's queue. `isStart` if a transaction has sent its first. */
-  onProgress(isStart: boolean): void {
+  /** Called when a store's lane admits the first request of a transaction. */
+  onAdmitted(): void {
     if (this.queue.length === 0) return;
-    if (isStart) this.#credit += STARTS_PER_ADMISSION;
+    this.#credit += STARTS_PER_ADMISSION;
     this.queue.dispatch(this.#deps.clock.now());
   }
 
+  /** The backlog is never released at once, which would block the event loop until most of it had timed out. */
   nextPassAt(): number {
-    return this.#credit >= 1 || !this.#deps.isEveryStoreShedding() ? -Infinity : Infinity;
+    if (this.#credit >= 1) return -Infinity;
+    return this.#passedAt + (this.#deps.isEveryStoreShedding() ? SHEDDING_PACE_MS : PACE_MS);
   }
 
   /** It holds transactions only while there are too many. */
@@ -57,10 +59,11 @@ export class StartQueue implements Outlet<Waiter> {
   }
 
   neededMs(): number {
-    return 0;
+    return this.#deps.transactionMs();
   }
 
-  pass(): void {
+  pass(_: Waiter, now: number): void {
+    this.#passedAt = now;
     this.#credit = Math.max(0, this.#credit - 1);
   }
 
@@ -79,3 +82,6 @@ export class StartQueue implements Outlet<Waiter> {
 }
 
 const STARTS_PER_ADMISSION = 1.25;
+/** The intervals at which waiters start without credit, because not every transaction sends a request. */
+const PACE_MS = 1;
+const SHEDDING_PACE_MS = 100;

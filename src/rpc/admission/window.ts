@@ -195,12 +195,18 @@ export class Window {
     if (waiting > 0) this.#grow();
   }
 
-  /** Jumps to just below the target, and then adds a square root per round trip, which evens out the shares. */
+  /** Doubles per round trip to just below the target, and then adds a square root per round trip, which evens out the shares. */
   #grow(): void {
-    const { latencyMs, rate, intervalMs } = this.#estimator;
+    const { latencyMs, pendingMs, rate, intervalMs } = this.#estimator;
+    // Fast reads say nothing about the writes that have not been answered.
+    if (pendingMs > this.#targetMs) return;
     const hasQueue = latencyMs > this.#baseMs * (1 + NOISE);
-    const step = Math.sqrt(this.size) * Math.min(1, intervalMs / latencyMs);
-    this.size = Math.max(this.size + step, rate * this.#targetMs * (hasQueue ? CUT : 1));
+    const roundTrips = Math.min(1, intervalMs / Math.max(latencyMs, pendingMs));
+    const goal = rate * this.#targetMs * (hasQueue ? CUT : 1) * Math.min(1, latencyMs / pendingMs);
+    this.size = Math.max(
+      this.size + Math.sqrt(this.size) * roundTrips,
+      Math.min(goal, this.size * 2 ** roundTrips),
+    );
   }
 
   #cut(now: number): void {
