@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The client process of `overload_bench.ts`. Arguments: the checkout whose client to measure, the workload,
-// and PD's address.
+// The client process of `overload_bench.ts`. Arguments: the checkout whose client to measure, `on` or `off`
+// for admission control, the workload, and PD's address.
 
 import { join } from "node:path";
 import process from "node:process";
@@ -10,10 +10,13 @@ import { systemClock } from "../../src/async/time/clock.ts";
 import { dataModeOf, type Job, type JobResult, PREFIX, REGIONS, SCAN_ROWS, VALUE } from "./job.ts";
 import { offerLoad, type Sample } from "./open_loop.ts";
 
-const [checkout = ".", workload = "", pd = ""] = process.argv.slice(2);
+const [checkout = ".", admission = "on", workload = "", pd = ""] = process.argv.slice(2);
 const { connect }: typeof import("../../mod.ts") = await import(pathToFileURL(join(checkout, "mod.ts")).href);
-const client = await connect(pd, { dataMode: dataModeOf(workload) });
-const runId = Date.now();
+const client = await connect(pd, {
+  dataMode: dataModeOf(workload),
+  ...admission === "off" && { admissionControl: false },
+});
+const runId = `${Date.now()}-${process.pid}`;
 let turn = 0;
 
 for await (const line of createInterface({ input: process.stdin })) {

@@ -24,10 +24,14 @@ export function countCalls(samples: readonly Sample[], matches: (sample: Sample)
   return samples.reduce((sum, sample) => matches(sample) ? sum + sample.count : sum, 0);
 }
 
+/** Counts the failed calls by the kind of their error. */
+export function describeErrors(samples: readonly Sample[]): string {
+  const errors = Map.groupBy(samples.filter(({ outcome }) => outcome !== "ok"), ({ outcome }) => outcome);
+  return Array.from(errors, ([kind, group]) => `${countCalls(group, () => true)} ${kind}`).join(", ");
+}
+
 /** Calls within this time share a sample. A million samples would add to the memory that is measured. */
 const RESOLUTION_MS = 10;
-/** A server also reads only so many requests at once. Without a limit, each long turn would cause a longer one. */
-const MAX_PER_TURN = 16_384;
 
 /** Runs the phases in order, and resolves when every call has finished. */
 export async function offerLoad(
@@ -61,7 +65,7 @@ export async function offerLoad(
     const endMs = phaseStartMs + ms;
     // A process that falls behind starts the overdue calls at once, but not after the end of their phase.
     for (let dueMs = phaseStartMs; dueMs < endMs && elapsedMs() < endMs;) {
-      const lastMs = Math.min(elapsedMs(), dueMs + MAX_PER_TURN * 1_000 / rate);
+      const lastMs = Math.min(elapsedMs(), endMs);
       for (; dueMs <= lastMs; dueMs += 1_000 / rate) start(dueMs);
       const waitMs = Math.max(1, Math.min(dueMs, endMs) - elapsedMs());
       await new Promise<void>((resolve) => clock.timer(waitMs, resolve));

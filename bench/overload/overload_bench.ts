@@ -2,27 +2,21 @@
 // Goodput against offered load, for this client in each runtime and for client-go.
 
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { writeFileSync } from "node:fs";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { connect } from "../../mod.ts";
-import { Playground } from "../../src/playground/mod.ts";
-import { tikvBinaries } from "../../tools/cluster/binaries.ts";
-import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { poll } from "../../tools/cluster/poll.ts";
-import { goProgram } from "../../tools/native_programs.ts";
-import { ROOT, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
-import { BenchProcess } from "../harness/process.ts";
-import { dataModeOf, type Job, type JobResult, PREFIX, REGIONS, SCAN_ROWS, VALUE, WORKLOADS } from "./job.ts";
-import { countCalls, summarize } from "./open_loop.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+import { startCluster } from "./cluster.ts";
+import { dataModeOf, type JobResult, WORKLOADS } from "./job.ts";
+import { countCalls, describeErrors, summarize } from "./open_loop.ts";
 import { plot, type Point } from "./plot.ts";
+import { type Capacity, CLIENTS, LoadClient, subjectsOf } from "./subjects.ts";
 
 const HELP = `Usage: deno run -A bench/overload/overload_bench.ts [OPTIONS]
 
-Measures each client's capacity with 64 callers in a closed loop. Then offers multiples of it in an open loop,
-each followed by half of the capacity. Goodput is relative to the mean of the capacity before and after.
+Measures each client's capacity, the best rate of 16 to 1,024 callers in a closed loop. Then offers multiples of it
+in an open loop, each followed by half of the capacity. Goodput is relative to the mean of the capacity before and
+after. Each runtime also runs with admission control off.
 Starts its own clusters, as \`deno task cluster\` does.
 
   --stores 1,3                 one cluster for each number
@@ -31,6 +25,7 @@ Starts its own clusters, as \`deno task cluster\` does.
   --against FOLDER             also measures another checkout, in each runtime
   --workload optimistic        or pessimistic, get, scan, raw-get, raw-put
   --loads 0.7,1.5,2,4,10       multiples of the capacity
+  --baseline-loads 1.5,10      those for client-go and with admission control off (default: the same)
   --seconds 6                  the duration of each load
   --recovery-seconds 3         the duration of the lower load after an overload
   --timeout-ms 2000            the timeout of a call
@@ -45,6 +40,7 @@ const { values: options } = parseArgs({
     "against": { type: "string" },
     "workload": { type: "string", default: "optimistic" },
     "loads": { type: "string", default: "0.7,1.5,2,4,10" },
+    "baseline-loads": { type: "string" },
     "seconds": { type: "string", default: "6" },
     "recovery-seconds": { type: "string", default: "3" },
     "timeout-ms": { type: "string", default: "2000" },
@@ -57,38 +53,41 @@ if (options.help) {
   process.exit(0);
 }
 
-const RUNTIME_NAMES = { deno: "Deno", bun: "Bun", node: "Node" } as const;
-const CALLERS = 64;
-const MAX_PROBE_MS = 1_500;
+const MAX_PROBE_MS = 1_000;
 /** Short closed-loop runs for which a client may stay below its capacity before the next load starts anyway. */
 const MAX_SETTLE_ROUNDS = 10;
 
 const workload = oneOf("workload", options.workload, WORKLOADS);
 const dataMode = dataModeOf(workload);
 const loads = positiveNumbers("loads");
+const baselineLoads = options["baseline-loads"] === undefined ? loads : positiveNumbers("baseline-loads");
 const [overloadMs = 0, recoveryMs = 0] = [
   ...positiveNumbers("seconds"),
   ...positiveNumbers("recovery-seconds"),
 ]
   .map((seconds) => seconds * 1_000);
 const [timeoutMs = 0] = positiveNumbers("timeout-ms");
+const probeMs = Math.min(overloadMs / 2, MAX_PROBE_MS);
 const storeCounts = positiveNumbers("stores");
-const subjects = (await Promise.all(options.clients.split(",").map(subjectsOf))).flat();
+const subjects = (await Promise.all(
+  options.clients.split(",").map((name) => subjectsOf(oneOf("clients", name, CLIENTS), options.against)),
+)).flat();
 
 const points: Point[] = [];
 const columns =
   "stores, client, capacity/s, offered, started, goodput, undetermined, recovery s, RSS MB, peak RSS MB, errors";
 console.log(`| ${columns.replaceAll(", ", " | ")} |\n|${" --- |".repeat(11)}`);
 for (const stores of storeCounts) {
-  await using cluster = await startCluster(stores);
-  await prepare(cluster.pd);
-  for (const { name, program, args } of subjects) {
-    const client = new BenchProcess(name, program, [...args, workload, cluster.pd], { isPinned: false });
-    try {
-      await measure(client, stores);
-    } finally {
-      await client.close();
-    }
+  await using cluster = await startCluster({ stores, dataMode, isEmulated: options.playground });
+  let capacity: Capacity | undefined;
+  for (const subject of subjects) {
+    await using client = new LoadClient(subject, { workload, pd: cluster.pd, timeoutMs });
+    // Without admission control, a client gets the same number of callers as with it.
+    capacity = await client.measureCapacity(
+      probeMs,
+      subject.admission === "off" ? capacity?.callers : undefined,
+    );
+    await measure(client, stores, capacity);
   }
 }
 if (options.plot !== undefined) {
@@ -99,26 +98,14 @@ if (options.plot !== undefined) {
   );
 }
 
-async function measure(client: BenchProcess, stores: number): Promise<void> {
-  const run = (job: Pick<Job, "callers" | "phases">): Promise<JobResult> =>
-    client.request(
-      JSON.stringify({ timeoutMs, ...job }),
-      2 * (overloadMs + recoveryMs + timeoutMs) + 60_000,
-    );
-  const closedLoopRate = async (ms: number): Promise<number> => {
-    const { samples } = await run({ callers: CALLERS, phases: [{ rate: 0, ms }] });
-    const endMs = samples.reduce((max, sample) => Math.max(max, sample.endMs), ms);
-    return samples.filter(({ outcome }) => outcome === "ok").length / (endMs / 1_000);
-  };
-  const probeMs = Math.min(overloadMs / 2, MAX_PROBE_MS);
-  await closedLoopRate(2 * probeMs);
-  let after = await closedLoopRate(probeMs);
-  if (after === 0) throw new Error(`Cannot measure ${client.name}: no call succeeded`);
-  for (const offered of loads) {
+async function measure(client: LoadClient, stores: number, { rate, callers }: Capacity): Promise<void> {
+  const closedLoopRate = (ms: number): Promise<number> => client.closedLoopRate(callers, ms);
+  let after = rate;
+  for (const offered of client.subject.admission === "on" ? loads : baselineLoads) {
     const capacity = after;
     const phases = [{ rate: offered * capacity, ms: overloadMs }];
     if (offered >= 1) phases.push({ rate: capacity / 2, ms: recoveryMs });
-    const { samples, rss } = await run({ callers: 0, phases });
+    const { samples, rss } = await client.offer(phases);
     const summary = summarize(samples, { overloadMs, totalMs: overloadMs + (offered >= 1 ? recoveryMs : 0) });
     // Let the stores finish abandoned work, so that it does not count against the next load.
     for (let round = 0; summary.recoveryMs === Infinity && round < MAX_SETTLE_ROUNDS; round++) {
@@ -129,17 +116,16 @@ async function measure(client: BenchProcess, stores: number): Promise<void> {
     const goodput = summary.goodput / ((capacity + after) / 2);
     points.push({
       cluster: stores === 1 ? "1 store" : `${stores} stores`,
-      client: client.name,
+      client: client.subject.name,
       offered,
       goodput,
     });
     const started = countCalls(samples, ({ dueMs }) => dueMs < overloadMs) / (overloadMs / 1_000) /
       capacity;
-    const errors = Map.groupBy(samples.filter(({ outcome }) => outcome !== "ok"), ({ outcome }) => outcome);
     const cells = [
       ...[
         stores,
-        client.name,
+        client.subject.name,
         `${capacity.toFixed(0)}, ${after.toFixed(0)}`,
         offered,
         started.toFixed(1),
@@ -151,7 +137,7 @@ async function measure(client: BenchProcess, stores: number): Promise<void> {
         : (summary.recoveryMs / 1_000).toFixed(1),
       largest(rss.filter(({ atMs }) => atMs >= overloadMs / 2 && atMs < overloadMs)),
       largest(rss),
-      Array.from(errors, ([kind, group]) => `${countCalls(group, () => true)} ${kind}`).join(", "),
+      describeErrors(samples),
     ];
     console.log(`| ${cells.join(" | ")} |`);
   }
@@ -161,64 +147,10 @@ function largest(rss: JobResult["rss"]): string {
   return Math.max(0, ...rss.map(({ mb }) => mb)).toFixed(0);
 }
 
-interface Subject {
-  readonly name: string;
-  readonly program: string;
-  /** The workload and PD's address are appended. */
-  readonly args: readonly string[];
-}
-
-async function subjectsOf(name: string): Promise<Subject[]> {
-  const runtime = oneOf("clients", name, ["deno", "bun", "node", "go"]);
-  if (runtime === "go") {
-    const go = await goProgram("bench/go");
-    if (go.state === "absent") throw new Error(`Cannot run client-go: ${go.reason}`);
-    return [{ name: "client-go", program: go.path, args: ["overload"] }];
-  }
-  const program = await runtimeBinary(runtime);
-  const script = [...SCRIPT_ARGUMENTS[runtime], join(ROOT, "bench/overload/client.ts")];
-  const current = { name: RUNTIME_NAMES[runtime], program, args: [...script, ROOT] };
-  if (options.against === undefined) return [current];
-  return [current, { name: `${current.name}, before`, program, args: [...script, resolve(options.against)] }];
-}
-
-async function startCluster(stores: number): Promise<AsyncDisposable & { readonly pd: string }> {
-  if (options.playground) {
-    const storeCapacity = { serviceMs: 10, concurrency: 4 };
-    const playground = await Playground.start({ stores, storeCapacity, dataMode, ports: {} });
-    return { pd: playground.pdAddresses.join(), [Symbol.asyncDispose]: () => playground.close() };
-  }
-  const binaries = await tikvBinaries("nightly");
-  const folder = mkdtempSync(join(tmpdir(), "tikv-overload-"));
-  const cluster = await LocalCluster.start(folder, { binaries, apiVersion: "v1", stores });
-  return { pd: cluster.pdAddresses.join(), [Symbol.asyncDispose]: () => cluster.destroy() };
-}
-
-/** Creates the regions and their rows, and spreads the leaders over the stores. */
-async function prepare(pd: string): Promise<void> {
-  await using client = await connect(pd, { dataMode });
-  const starts = Array.from({ length: REGIONS }, (_, index) => `${PREFIX}${index}`);
-  await client.pd.splitRegions(starts);
-  const stores = await client.pd.stores();
-  for (const [index, start] of starts.entries()) {
-    if (dataMode === "txn") {
-      await client.transaction((txn) => {
-        for (let row = 0; row < SCAN_ROWS; row++) txn.put(`${start}/row/${row}`, VALUE);
-      });
-    }
-    const storeId = stores[index % stores.length]?.id;
-    await poll(`store ${storeId} leads ${start}`, async () => {
-      const region = await client.pd.region(start);
-      if (region?.leader?.storeId === storeId) return true;
-      const body = { name: "transfer-leader", region_id: Number(region?.id), to_store_id: Number(storeId) };
-      await client.pd.http("POST", "/pd/api/v1/operators", { body });
-      return false;
-    });
-  }
-}
-
-function positiveNumbers(name: "stores" | "loads" | "seconds" | "recovery-seconds" | "timeout-ms"): number[] {
-  const numbers = options[name].split(",").map(Number);
+function positiveNumbers(
+  name: "stores" | "loads" | "baseline-loads" | "seconds" | "recovery-seconds" | "timeout-ms",
+): number[] {
+  const numbers = (options[name] ?? "").split(",").map(Number);
   if (numbers.every((value) => Number.isFinite(value) && value > 0)) return numbers;
   throw new TypeError(`Invalid --${name} "${options[name]}": expected positive numbers`);
 }

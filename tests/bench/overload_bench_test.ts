@@ -9,7 +9,7 @@ import { offerLoad, summarize } from "../../bench/overload/open_loop.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import { execute } from "../../tools/gate/execute.ts";
 
-test("the overload benchmark prints a row and plots a line for this client and for client-go", async () => {
+test("the overload benchmark prints a row and plots a line for this client, on and off, and for client-go", async () => {
   const folder = mkdtempSync(join(tmpdir(), "overload-"));
   try {
     const file = join(folder, "plot.svg");
@@ -19,8 +19,8 @@ test("the overload benchmark prints a row and plots a line for this client and f
       ...["--timeout-ms", "30000"],
     ]);
     assert.ok(success, text);
-    assert.equal(text.match(/^\| 3 \| (Bun|client-go) \|/gm)?.length, 4, text);
-    assert.equal(readFileSync(file, "utf8").match(/<polyline points="\d+,\d+ \d+,\d+"/g)?.length, 2);
+    assert.equal(text.match(/^\| 3 \| (Bun|Bun, off|client-go) \|/gm)?.length, 6, text);
+    assert.equal(readFileSync(file, "utf8").match(/<polyline points="\d+,\d+ \d+,\d+"/g)?.length, 3);
   } finally {
     rmSync(folder, { recursive: true });
   }

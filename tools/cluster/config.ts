@@ -8,6 +8,8 @@ export interface ClusterSpec {
   readonly binaries: Binaries;
   readonly apiVersion: "v1" | "v1ttl" | "v2";
   readonly stores: number;
+  /** The addresses at which the stores are reached, if they are not their own. */
+  readonly advertisedAddresses?: readonly string[] | undefined;
   /** PD members. @default {1} */
   readonly members?: number | undefined;
   /** Runs PD in microservice mode, with two TSO servers and a resource manager. */

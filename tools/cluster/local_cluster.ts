@@ -236,6 +236,7 @@ export class LocalCluster {
       const status = await freeAddress();
       await this.#launch(`store${index}`, (path, address) => [
         `--addr=${address}`,
+        `--advertise-addr=${this.spec.advertisedAddresses?.[index] ?? address}`,
         `--status-addr=${status}`,
         `--pd-endpoints=${this.pdAddresses}`,
         `--labels=host=h${index},zone=z${index}`,

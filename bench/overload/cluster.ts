@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+// The cluster of an overload benchmark.
+
+import { mkdtempSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { connect } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { tikvBinaries } from "../../tools/cluster/binaries.ts";
+import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import { poll } from "../../tools/cluster/poll.ts";
+import type { DelayProxy } from "./delay_proxy.ts";
+import { PREFIX, REGIONS, SCAN_ROWS, VALUE } from "./job.ts";
+
+export interface BenchCluster extends AsyncDisposable {
+  readonly pd: string;
+}
+
+export interface BenchClusterOptions {
+  readonly stores: number;
+  readonly dataMode: "raw" | "txn";
+  readonly isEmulated?: boolean | undefined;
+  /** One for each real store, which is then reached through it. */
+  readonly proxies?: readonly DelayProxy[] | undefined;
+}
+
+/** Starts a cluster whose data is in the folder for temporary files. */
+export async function startCluster(options: BenchClusterOptions): Promise<BenchCluster> {
+  const cluster = await (options.isEmulated ? startPlayground(options) : startServers(options));
+  try {
+    await prepare(cluster.pd, options.dataMode);
+    return cluster;
+  } catch (error) {
+    await cluster[Symbol.asyncDispose]();
+    throw error;
+  }
+}
+
+async function startPlayground({ stores, dataMode }: BenchClusterOptions): Promise<BenchCluster> {
+  const storeCapacity = { serviceMs: 10, concurrency: 4 };
+  const playground = await Playground.start({ stores, storeCapacity, dataMode, ports: {} });
+  return { pd: playground.pdAddresses.join(), [Symbol.asyncDispose]: () => playground.close() };
+}
+
+async function startServers({ stores, proxies }: BenchClusterOptions): Promise<BenchCluster> {
+  const binaries = await tikvBinaries("nightly");
+  const folder = mkdtempSync(join(tmpdir(), "tikv-overload-"));
+  proxies?.forEach((proxy, index) =>
+    proxy.target = () => new LocalCluster(folder).stores[index]?.launch.address
+  );
+  const advertisedAddresses = proxies?.map(({ address }) => address);
+  const cluster = await LocalCluster.start(folder, {
+    binaries,
+    apiVersion: "v1",
+    stores,
+    advertisedAddresses,
+  });
+  return { pd: cluster.pdAddresses.join(), [Symbol.asyncDispose]: () => cluster.destroy() };
+}
+
+/** Creates the regions and their rows, and spreads the leaders over the stores. */
+async function prepare(pd: string, dataMode: "raw" | "txn"): Promise<void> {
+  await using client = await connect(pd, { dataMode });
+  const starts = Array.from({ length: REGIONS }, (_, index) => `${PREFIX}${index}`);
+  await client.pd.splitRegions(starts);
+  const stores = await client.pd.stores();
+  for (const [index, start] of starts.entries()) {
+    if (dataMode === "txn") {
+      await client.transaction((txn) => {
+        for (let row = 0; row < SCAN_ROWS; row++) txn.put(`${start}/row/${row}`, VALUE);
+      });
+    }
+    const storeId = stores[index % stores.length]?.id;
+    await poll(`store ${storeId} leads ${start}`, async () => {
+      const region = await client.pd.region(start);
+      if (region?.leader?.storeId === storeId) return true;
+      const body = { name: "transfer-leader", region_id: Number(region?.id), to_store_id: Number(storeId) };
+      await client.pd.http("POST", "/pd/api/v1/operators", { body });
+      return false;
+    });
+  }
+}

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+// Scenes on real TiKV in which admission control must do no harm, or must share a store.
+
+import { execFile } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { parseArgs, promisify } from "node:util";
+import { ROOT, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
+import { startCluster } from "./cluster.ts";
+import { DelayProxy } from "./delay_proxy.ts";
+import { PREFIX, REGIONS } from "./job.ts";
+import { countCalls, describeErrors, type Sample, summarize } from "./open_loop.ts";
+import { CLIENTS, LoadClient, subjectsOf } from "./subjects.ts";
+
+const HELP = `Usage: deno run -A bench/overload/scenes_bench.ts [OPTIONS]
+
+  --scenes step,shared,load
+      step     half of the capacity, while a proxy delays each store's responses by 400 ms for three seconds
+      shared   two processes, one second apart, each of which offers twice the capacity
+      load     \`tikv load\` of a file, beside a client that puts 50 keys per second
+  --stores 1,3                 one cluster for each number
+  --clients deno,bun,node,go
+  --rows 1000000               the rows of the file`;
+
+const { values: options } = parseArgs({
+  args: process.argv.slice(2),
+  options: {
+    scenes: { type: "string", default: "step,shared,load" },
+    stores: { type: "string", default: "1,3" },
+    clients: { type: "string", default: "deno,bun,node,go" },
+    rows: { type: "string", default: "1000000" },
+    help: { type: "boolean", default: false },
+  },
+});
+const SCENES: Readonly<Record<string, (stores: number) => Promise<void>>> = { step, shared, load };
+const TIMEOUT_MS = 2_000;
+const PROBE_MS = 1_000;
+
+const clients = CLIENTS.filter((name) => options.clients.split(",").includes(name));
+const scenes = options.scenes.split(",").map((name) => SCENES[name]);
+const counts = [options.rows, ...options.stores.split(",")].map(Number);
+const isValid = clients.length === options.clients.split(",").length && !scenes.includes(undefined) &&
+  counts.every((count) => Number.isInteger(count) && count > 0);
+if (options.help || !isValid) {
+  console.log(HELP);
+  process.exit(options.help ? 0 : 2);
+}
+const [rows = 0, ...storeCounts] = counts;
+const subjects = (await Promise.all(clients.map((name) => subjectsOf(name)))).flat();
+for (const scene of scenes) for (const stores of storeCounts) await scene?.(stores);
+
+async function step(stores: number): Promise<void> {
+  printHeader(["stores", "client", "offered/s", "calls", "completed", "errors"]);
+  await using stack = new AsyncDisposableStack();
+  const proxies = await Promise.all(
+    Array.from({ length: stores }, async () => stack.use(await DelayProxy.start())),
+  );
+  const { pd } = stack.use(await startCluster({ stores, dataMode: "txn", proxies }));
+  const delay = (ms: number): void => proxies.forEach((proxy) => proxy.delayMs = ms);
+  let rate: number | undefined;
+  for (const subject of subjects) {
+    await using client = new LoadClient(subject, { workload: "optimistic", pd, timeoutMs: TIMEOUT_MS });
+    if (rate === undefined) rate = (await client.measureCapacity(PROBE_MS)).rate / 2;
+    else await client.closedLoopRate(64, PROBE_MS);
+    const [{ samples }] = await Promise.all([
+      client.offer([{ rate, ms: 5_000 }]),
+      sleep(1_000).then(() => delay(400)).then(() => sleep(3_000)).then(() => delay(0)),
+    ]);
+    printRow([
+      stores,
+      subject.name,
+      rate.toFixed(0),
+      countCalls(samples, () => true),
+      countOk(samples),
+      describeErrors(samples),
+    ]);
+  }
+}
+
+async function shared(stores: number): Promise<void> {
+  printHeader(["stores", "client", "capacity/s", "goodput of the first", "of the second", "errors of both"]);
+  await using cluster = await startCluster({ stores, dataMode: "txn" });
+  const config = { workload: "optimistic", pd: cluster.pd, timeoutMs: TIMEOUT_MS };
+  for (const subject of subjects.filter(({ admission }) => admission === "on")) {
+    await using first = new LoadClient(subject, config);
+    await using second = new LoadClient(subject, config);
+    await second.closedLoopRate(64, PROBE_MS);
+    const { rate } = await first.measureCapacity(PROBE_MS);
+    const results = await Promise.all([
+      first.offer([{ rate: 2 * rate, ms: 9_000 }]),
+      sleep(1_000).then(() => second.offer([{ rate: 2 * rate, ms: 8_000 }])),
+    ]);
+    const goodputs = results.map(({ samples }, index) => {
+      const overloadMs = 9_000 - index * 1_000;
+      return (summarize(samples, { overloadMs, totalMs: overloadMs }).goodput / rate).toFixed(2);
+    });
+    printRow([
+      stores,
+      subject.name,
+      rate.toFixed(0),
+      ...goodputs,
+      describeErrors(results.flatMap(({ samples }) => samples)),
+    ]);
+  }
+}
+
+async function load(stores: number): Promise<void> {
+  printHeader(["stores", "runtime", "load, s", "light calls", "completed", "slowest, ms", "errors"]);
+  await using stack = new AsyncDisposableStack();
+  const folder = stack.adopt(
+    mkdtempSync(join(tmpdir(), "tikv-rows-")),
+    (path) => rmSync(path, { recursive: true }),
+  );
+  const file = join(folder, "rows.csv");
+  const lines = Array.from(
+    { length: rows },
+    (_, row) => `${PREFIX}${row % REGIONS}/loaded/${row},value ${row}\n`,
+  );
+  writeFileSync(file, `key,value\n${lines.join("")}`);
+  const { pd } = stack.use(await startCluster({ stores, dataMode: "raw" }));
+  for (const runtime of clients.filter((name) => name !== "go")) {
+    const [subject] = await subjectsOf(runtime);
+    if (subject === undefined) continue;
+    await using light = new LoadClient(subject, { workload: "raw-put", pd, timeoutMs: TIMEOUT_MS });
+    const args = [...SCRIPT_ARGUMENTS[runtime], join(ROOT, "tools/tikv.ts"), "--pd", pd, "load", file];
+    const startedAt = performance.now();
+    let seconds: number | undefined;
+    const loading = promisify(execFile)(await runtimeBinary(runtime), args)
+      .finally(() => seconds = (performance.now() - startedAt) / 1_000);
+    const samples: Sample[] = [];
+    const offerLightLoad = async (): Promise<void> => {
+      while (seconds === undefined) samples.push(...(await light.offer([{ rate: 50, ms: 2_000 }])).samples);
+    };
+    await Promise.all([loading, offerLightLoad()]);
+    const slowestMs = Math.max(...samples.map(({ dueMs, endMs }) => endMs - dueMs));
+    const calls = [countCalls(samples, () => true), countOk(samples)];
+    printRow([stores, subject.name, seconds?.toFixed(0), ...calls, slowestMs, describeErrors(samples)]);
+  }
+}
+
+function countOk(samples: readonly Sample[]): number {
+  return countCalls(samples, ({ outcome }) => outcome === "ok");
+}
+
+function printHeader(columns: readonly string[]): void {
+  console.log();
+  printRow(columns);
+  printRow(columns.map(() => "---"));
+}
+
+function printRow(cells: readonly unknown[]): void {
+  console.log(`| ${cells.join(" | ")} |`);
+}
