@@ -33,10 +33,14 @@ function* noHarm({ scene, on, off }: Comparison): Iterable<string> {
 }
 
 function* rejections({ scene, on, off }: Comparison): Iterable<string> {
-  // No scene reaches the memory limit. Only calls with longer timeouts can make a queue that exceeds a whole timeout.
+  // No scene reaches the memory limit. A write is rejected at once if the store's queue exceeds its whole timeout,
+  // which takes calls with a longer one or a client without admission control.
   const longestMs = Math.max(...scene.loads.map(({ timeoutMs }) => timeoutMs));
+  const mayBeHopeless = ({ workload, timeoutMs }: Load): boolean =>
+    !READS.includes(workload) && (timeoutMs < longestMs || scene.clients.includes(false));
   const early = on.calls.filter((call) =>
-    call.outcome === "overloaded" && call.load.timeoutMs === longestMs && latencyOf(call) < longestMs / 2 - 1
+    call.outcome === "overloaded" && latencyOf(call) < call.load.timeoutMs / 2 - 1 &&
+    !mayBeHopeless(call.load)
   );
   if (early.length > 0) yield `${early.length} calls are rejected with more than half of their timeout left`;
   const failed = on.calls.filter(({ load, outcome }) => load.role === "main" && outcome !== "ok");
@@ -122,4 +126,5 @@ function latencyOf({ startedAt, endedAt }: Call): number {
   return endedAt - startedAt;
 }
 
+const READS: readonly Load["workload"][] = ["raw get", "raw scan", "read"];
 const { round } = Math;

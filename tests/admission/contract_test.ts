@@ -9,7 +9,7 @@ import { drawScene } from "./scene.ts";
 import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
-const SEEDS = 4;
+const SEEDS = 16;
 
 for (let seed = 1; seed <= SEEDS; seed++) {
   const scene = drawScene(seed);

@@ -108,7 +108,7 @@ export function drawScene(seed: number, scale = 1): Scene {
     : Math.min(Math.max(timeoutMs * draw.between(3, 8), 3_000), 45_000);
   const to = from + duration;
   const offered = drawOffered(draw, theme, timeoutMs / duration);
-  const requests = scale * draw.log(2_000, 10_000);
+  const requests = scale * draw.log(1_500, 5_000);
   const storeCount = draw.int(theme === "frozen" ? 2 : 1, draw.chance(0.5) && theme !== "frozen" ? 1 : 5);
   const capacity = Math.max(
     requests / offered / (duration / 1_000),
@@ -197,7 +197,7 @@ export function drawScene(seed: number, scale = 1): Scene {
     const hot = { workload: "hot key", callbackMs, timeoutMs: 20_000 } as const;
     loads.push({ ...beside, ...hot, pace: { callers: draw.int(2, 30) } });
   }
-  const calm = { rate: Math.min(rateOf(workload, Math.min(offered, 1) * draw.between(0.1, 0.4)), 200) };
+  const calm = { rate: Math.min(rateOf(workload, Math.min(offered, 1) * draw.between(0.1, 0.4)), 60) };
   if (from > 0) loads.push({ ...light, role: "before", from: 0, to: from, pace: calm });
   loads.push({ ...light, role: "after", from: to, to: to + 5_000, pace: calm });
   const settledAt = to + Math.max(5_000, ...loads.map((load) => load.timeoutMs));

@@ -182,8 +182,10 @@ export class Window {
   }
 
   #adapt(waiting: number, now: number): void {
-    const { latencyMs, sentAt } = this.#estimator;
-    this.#baseMs = Math.min(this.#baseMs, latencyMs);
+    const { latencyMs, pendingMs, sentAt } = this.#estimator;
+    // Fast reads say nothing about the writes that have not been answered.
+    if (latencyMs <= this.#targetMs && pendingMs > this.#targetMs) return;
+    this.#baseMs = Math.min(this.#baseMs, Math.max(latencyMs, pendingMs));
     // Only a request that was sent after the last cut shows its effect.
     if (sentAt < this.#cutAt) return;
     if (latencyMs > this.#targetMs) return this.#cut(now);
@@ -198,8 +200,6 @@ export class Window {
   /** Doubles per round trip to just below the target, and then adds a square root per round trip, which evens out the shares. */
   #grow(): void {
     const { latencyMs, pendingMs, rate, intervalMs } = this.#estimator;
-    // Fast reads say nothing about the writes that have not been answered.
-    if (pendingMs > this.#targetMs) return;
     const hasQueue = latencyMs > this.#baseMs * (1 + NOISE);
     const roundTrips = Math.min(1, intervalMs / Math.max(latencyMs, pendingMs));
     const goal = rate * this.#targetMs * (hasQueue ? CUT : 1) * Math.min(1, latencyMs / pendingMs);
