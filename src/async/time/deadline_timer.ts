@@ -11,14 +11,17 @@ import { DeadlineHeap, type HeapEntry } from "./deadline_heap.ts";
  */
 export class DeadlineTimer {
   readonly #clock: Clock;
-  readonly #expire: (now: number) => number;
+  readonly #expire: (now: number, dueAt: number) => number;
   readonly #isBackground: boolean;
   #timer: Timer | undefined;
   #firesAt = Infinity;
   #isUnrefed = false;
 
-  /** `expire` fails the expired calls and returns the earliest remaining deadline. */
-  constructor(clock: Clock, expire: (now: number) => number, { background = false } = {}) {
+  /**
+   * `expire` fails the expired calls and returns the earliest remaining deadline. `dueAt` is the time for which
+   * the timer was set.
+   */
+  constructor(clock: Clock, expire: (now: number, dueAt: number) => number, { background = false } = {}) {
     this.#isBackground = background;
     this.#clock = clock;
     this.#expire = expire;
@@ -53,9 +56,10 @@ export class DeadlineTimer {
   }
 
   readonly #fire = (): void => {
+    const dueAt = this.#firesAt;
     this.#timer = undefined;
     this.#firesAt = Infinity;
-    this.arm(this.#expire(this.#clock.now()));
+    this.arm(this.#expire(this.#clock.now(), dueAt));
   };
 }
 

@@ -34,7 +34,8 @@ class TimerQueue {
   readonly #timer: DeadlineTimer;
 
   constructor(clock: Clock, options: { readonly background?: boolean }) {
-    this.#timer = new DeadlineTimer(clock, (now) => this.#fire(now), options);
+    // The clock's timer decides when a time has come, even if `now()` lags behind it.
+    this.#timer = new DeadlineTimer(clock, (now, dueAt) => this.#fire(Math.max(now, dueAt)), options);
   }
 
   add(at: number, callback: () => void): Timer {

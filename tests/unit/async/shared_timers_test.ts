@@ -47,3 +47,16 @@ test("shared timers keep the process alive only while a foreground timer is pend
   }
   assert.equal(native.length, 2);
 });
+
+test("a shared timer fires with the clock's timer, even if now() lags behind", async () => {
+  const clock = new ManualClock();
+  const timers = new SharedTimers({
+    now: () => 0,
+    wallNow: () => 0,
+    timer: (ms, callback) => clock.timer(ms, callback),
+  });
+  let fired = 0;
+  timers.timer(100, () => fired++);
+  await clock.advance(100);
+  assert.equal(fired, 1);
+});
