@@ -21,7 +21,7 @@ export class Work {
   hasLocks = false;
   /** How often a transaction has sent requests after waiting for earlier ones, and when it last did. */
   roundTrips = 0;
-  sentAt = -Infinity;
+  sentAt: number = -Infinity;
   /** While it holds a reservation, its requests are sent without waiting. */
   reservations = 0;
   /** The writes that were sent and then cancelled or timed out, and whose responses have not arrived. */

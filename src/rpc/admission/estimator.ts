@@ -14,7 +14,7 @@ export class Flow {
   /** The requests without a response, error or timeout. */
   pending = 0;
   /** The lowest latency in the current interval, and when that request was sent. */
-  lowestMs = Infinity;
+  lowestMs: number = Infinity;
   lowestSentAt = 0;
   /** The lowest latency in the latest interval that had one. */
   latencyMs = 0;
@@ -45,13 +45,13 @@ export class Estimator {
   /** The latency to expect in the flows that had no response in the latest interval. It may be a lock wait. */
   pendingMs = 0;
   /** The lowest that `latencyMs` has ever been, and what it was before it began to rise. */
-  lowestMs = Infinity;
+  lowestMs: number = Infinity;
   restingMs = 0;
   /** Responses per millisecond. */
   rate = 0;
   intervalMs = 0;
   /** When the store last responded. */
-  respondedAt = -Infinity;
+  respondedAt: number = -Infinity;
   readonly #flows: Flow[] = [];
   #startedAt = 0;
   /** The requests served in the current interval, and in the one before. */

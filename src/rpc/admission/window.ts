@@ -26,7 +26,7 @@ interface Trial {
 export class Window {
   state: WindowState = "open";
   /** The shortest time that a recent request could spend on one round trip. */
-  budgetMs = Infinity;
+  budgetMs: number = Infinity;
   /** In `open`, the size that responses have proven harmless. In `rising` and `limited`, the limit. */
   size = 0;
   readonly #estimator: Estimator;
