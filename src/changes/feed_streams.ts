@@ -92,6 +92,7 @@ class FeedStream {
   /** The number of registrations that have a listener. */
   #listenerCount = 0;
   #idleTimer: Timer | undefined;
+  #isEnded = false;
 
   constructor(options: FeedStreamsOptions, address: string, onEnd: () => void) {
     const { transport, clock, connectionIndex, closeSignal } = options;
@@ -173,6 +174,7 @@ class FeedStream {
   }
 
   #onClose(status: WireStatus): void {
+    this.#isEnded = true;
     this.#idleTimer?.cancel();
     this.#onEnd();
     const registrations = [...this.#registrations.values()];
@@ -194,7 +196,7 @@ class FeedStream {
 
   /** Closes an idle stream after a delay, because regions often resubscribe after an error. */
   #endIfIdle(): void {
-    if (this.#listenerCount > 0) return;
+    if (this.#listenerCount > 0 || this.#isEnded) return;
     this.#idleTimer ??= this.#options.clock.timer(IDLE_TIMEOUT_MS, () => {
       this.#onEnd();
       this.#stream.cancel(undefined);
