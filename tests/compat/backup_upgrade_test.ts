@@ -78,6 +78,8 @@ for (const [commit, version] of [["506cc425", 2], ["f0aeb673", 3]]) {
           "backup",
           file("backup"),
           "--once",
+          // The fixture's snapshot gets older every day, and a scheduled one must not be due.
+          "--snapshot-every=36500d",
           ...flags,
         );
         assertExit(result, 0, /^(?![^]*warning)/);
