@@ -66,6 +66,7 @@ export function createScanContext(
 ): ScanContext {
   const { timeoutMs } = options ?? {};
   const work = new Work();
+  let pages = 0;
   return {
     ...NO_PRETENURE,
     regions: session.routing.regions,
@@ -78,7 +79,7 @@ export function createScanContext(
         options: { timeoutMs },
         defaults: { ...defaults, signal },
         work,
-        isExempt: work.isStarted,
+        isExempt: pages++ > 0,
         pageCancelReason: EARLY_CLOSE_REASON,
       }, load),
   };

@@ -112,7 +112,8 @@ export class Window {
     const { respondedAt, inFlight } = this.#estimator;
     if (sequence < flow.served) return false;
     const isSilent = respondedAt < sentAt && now - sentAt >= this.budgetMs / 2 && !mayHaveWaitedForLock;
-    if (isSilent && inFlight >= MIN_SILENT_REQUESTS) this.#silence(sentAt, now);
+    if (inFlight < MIN_OVERLOAD_REQUESTS) return isSilent;
+    if (isSilent) this.#silence(sentAt, now);
     else if (this.#isStrained && this.state !== "silent" && this.state !== "limited") this.#limit(now);
     return isSilent;
   }
@@ -167,6 +168,8 @@ export class Window {
 
   #limit(now: number): void {
     const { rate, lowestMs, floorMs } = this.#estimator;
+    // A store that has only responded with errors has no rate to derive a limit from.
+    if (rate === 0) return this.#open(now);
     this.state = "limited";
     this.#baseMs = floorMs;
     this.size = Math.max(1, rate * this.#targetMs);
@@ -239,6 +242,6 @@ const CUT = 0.75;
 const SHARED_QUEUE = 2;
 const FAILED_CUTS = 2;
 const MAX_CUTS = 6;
-const MIN_SILENT_REQUESTS = 8;
+const MIN_OVERLOAD_REQUESTS = 8;
 const PROBES_PER_BUDGET = 4;
 const QUIET_MS = 1_000;

@@ -145,8 +145,8 @@ test("the span and the error of a transaction that cannot start include its wait
         "overloaded",
       );
       assert.doesNotMatch(`${stack}`, /deadline_timer/);
-      assert.deepEqual([context.operation, context.attempts, context.elapsedMs], ["transaction", 0, 395]);
-      assert.deepEqual(failedSpansMs.filter((ms) => ms < 1_000), "tracer" in options ? [395] : []);
+      assert.deepEqual([context.operation, context.attempts, context.elapsedMs], ["transaction", 0, 200]);
+      assert.deepEqual(failedSpansMs.filter((ms) => ms < 1_000), "tracer" in options ? [200] : []);
       await done;
     }
   }, SMALL_STORE);
@@ -177,4 +177,17 @@ test("callbacks that wait for each other or for inner transactions all start", S
         await barrier.promise;
       })));
   }, { stores: 1, storeCapacity });
+});
+
+test("transactions start while raw writes overload the store", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ apiVersion: "v2", timeoutMs: 2_000 });
+    const write = (index: number) =>
+      client.transaction((txn) => txn.put(`${index}`, "v"), { priority: "high" });
+    await write(-1);
+    const load = offerLoad(fixture, [[800, 10]], (index) => client.raw.put(`${index}`, "v"));
+    await fixture.sleep(4_000);
+    assert.deepEqual(countOutcomes(await offerLoad(fixture, [[10, 3]], write)), { ok: 31 });
+    await load;
+  }, { ...SMALL_STORE, apiVersion: "v2" });
 });
