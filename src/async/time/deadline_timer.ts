@@ -21,7 +21,11 @@ export class DeadlineTimer {
    * `expire` fails the expired calls and returns the earliest remaining deadline. `dueAt` is the time for which
    * the timer was set.
    */
-  constructor(clock: Clock, expire: (now: number, dueAt: number) => number, { background = false } = {}) {
+  constructor(
+    clock: Clock,
+    expire: (now: number, dueAt: number) => number,
+    { background = false }: { readonly background?: boolean } = {},
+  ) {
     this.#isBackground = background;
     this.#clock = clock;
     this.#expire = expire;

@@ -15,7 +15,10 @@ export interface KeyFacts {
 }
 
 /** Returns the groups of keys that a retry pre-locks. `isForced` needs no evidence of other clients. */
-export function chooseLocks<K extends KeyFacts>(keys: readonly K[], { isForced = false }): K[][] {
+export function chooseLocks<K extends KeyFacts>(
+  keys: readonly K[],
+  { isForced = false }: { readonly isForced?: boolean },
+): K[][] {
   const remoteKeys = keys.filter(({ isRemote }) => isRemote);
   // Locking a key serializes its readers, so do it only if validation would almost always fail.
   const locksReads = remoteKeys.filter(({ access }) => access === "read").length > MAX_UNLOCKED_READS;

@@ -81,7 +81,11 @@ export class Reservation implements AttemptHooks {
   }
 
   /** Acquires the permit, and chooses the keys to pre-lock. After `pessimisticAfter`, conflicts come first. */
-  async reserve(prediction: Prediction, deadline: Deadline, { isEscalated = false }): Promise<void> {
+  async reserve(
+    prediction: Prediction,
+    deadline: Deadline,
+    { isEscalated = false }: { readonly isEscalated?: boolean },
+  ): Promise<void> {
     if (isEscalated) {
       for (const key of prediction.conflictKeys) prediction.keys.set(key, "update");
     }
@@ -115,7 +119,7 @@ export class Reservation implements AttemptHooks {
   }
 
   /** Gives up the permit and the pre-locks, unless the commit has begun and depends on them. */
-  release({ isWaiting = false } = {}): void {
+  release({ isWaiting = false }: { readonly isWaiting?: boolean } = {}): void {
     if (this.#state.permit === undefined || (this.#core?.state.name !== "active" && !isWaiting)) return;
     this.#core?.locks.releasePreLocks({ keepsPrimary: this.#options.hasPrivatePrimary });
     this.#state.permit.release();

@@ -21,7 +21,7 @@ export interface ReservationOptions {
 /** The keys that a retry queues for and pre-locks: the predicted ones, less those that it skips after a stall. */
 export class ReservationPlan {
   readonly prediction: Prediction;
-  readonly skippedKeys = new KeySet();
+  readonly skippedKeys: KeySet = new KeySet();
   /** The keys to pre-lock, one group after the other. */
   lockGroups: readonly Uint8Array[][] = [];
   readonly #options: ReservationOptions;

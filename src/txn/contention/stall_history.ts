@@ -15,9 +15,9 @@ import { LOCK_WAIT_MS, type Stall } from "./stalled_keys.ts";
  */
 export class StallHistory {
   /** The keys for which a request of this call has timed out. It keeps no others. */
-  readonly stalledKeys = new KeySet();
+  readonly stalledKeys: KeySet = new KeySet();
   /** The stalled keys without which the callback has run. */
-  readonly skippedKeys = new KeySet();
+  readonly skippedKeys: KeySet = new KeySet();
   readonly #clock: Clock;
   readonly #firstHolders = new KeyMap<bigint>();
   /** When the current wait first saw a holder other than its key's first. */
