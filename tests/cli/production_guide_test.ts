@@ -67,7 +67,7 @@ test(
         out,
       );
       assert.match(out, /^WARN +GC safe point.*GC has never run/m);
-      assert.equal(out.match(/^4 entries restored/gm)?.length, 3, out);
+      assert.equal(out.match(/^4 entries restored/gm)?.length, 4, out);
     } finally {
       await rm(folder, { recursive: true, force: true });
     }
