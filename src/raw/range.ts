@@ -49,7 +49,11 @@ export interface RawRangeChecksum {
   readonly totalBytes: bigint;
 }
 
-/** @deprecated Use {@linkcode RawRangeChecksum}. */
+/**
+ * The result of a raw checksum.
+ *
+ * @deprecated Use {@linkcode RawRangeChecksum}.
+ */
 export type RawChecksum = RawRangeChecksum;
 
 export async function computeChecksum(
