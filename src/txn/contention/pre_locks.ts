@@ -89,6 +89,16 @@ export async function preLock(data: TransactionData, options: PreLockOptions): P
   reads.setTs((ts > locks.forUpdateTs ? ts : locks.forUpdateTs) as Timestamp, locked, new KeySet(pointReads));
 }
 
+/**
+ * Lets an attempt continue after its pre-locks have timed out. One may still exist, and TiKV rejects an
+ * optimistic prewrite over it, so this moves readTs past startTs, which makes the commit pessimistic.
+ */
+export async function skipPreLocks(data: TransactionData, operation: Operation): Promise<void> {
+  const ts = await data.txn.session.oracle.timestamp(operation);
+  data.assertActive("lock keys");
+  data.reads.setTs(ts, [], new KeySet());
+}
+
 /** Keeps the pre-locks for the commit, whose prewrite then confirms their values, unless one was replaced. */
 export async function adoptPreLocks(data: TransactionData, operation: Operation): Promise<void> {
   const { buffer, locks, reads } = data;

@@ -36,7 +36,7 @@ import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import { commitActionOf, isMarked, type ReservationState } from "./decisions.ts";
 import { LEASE_MS, type Permit, QUEUE_WAIT_ACTION } from "./key_queue.ts";
-import { MAX_BATCH_MS, preLock } from "./pre_locks.ts";
+import { MAX_BATCH_MS, preLock, skipPreLocks } from "./pre_locks.ts";
 import { type Prediction, type ReadWriteSet, readWriteSetOf } from "./prediction.ts";
 import { type ReservationOptions, ReservationPlan } from "./reservation_plan.ts";
 import { StallHistory } from "./stall_history.ts";
@@ -288,7 +288,7 @@ export class Reservation implements AttemptHooks {
         this.#state = { name: isStalled ? "unreserved" : "released" };
         if (isStalled) {
           await this.#acquire(plan, operation.deadline.withSignal(txn.session.closing), keptKeys);
-        }
+        } else await skipPreLocks(core, operation);
       }
     }
   }

@@ -15,6 +15,7 @@ import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import type { PessimisticLockBody } from "../../../../src/rpc/commands/bodies.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
+import { MAX_BATCH_MS } from "../../../../src/txn/contention/pre_locks.ts";
 import { openClients, run, slowestDuring, start, times } from "./retry_fixture.ts";
 
 for (const clients of [1, 4, 16]) {
@@ -155,6 +156,29 @@ test("a silent store does not block the pre-locked keys of another store until t
   assert.ok(slowestMs < 6_000, `${slowestMs} ms`);
 });
 
+for (const hasRival of [false, true]) {
+  const name = hasRival ? "does not overwrite a later commit" : "commits over its own lock";
+  test(`a retry whose pre-lock timed out ${name}`, async () => {
+    await using fixture = await start();
+    const clientOf = await openClients(fixture, 2);
+    const { faults } = fixture.cluster;
+    const incrementElsewhere = () => run(clientOf(1), (other) => other.increment("count"));
+    let attempts = 0;
+    await fixture.run(run(fixture.client, async (txn) => {
+      await txn.increment("count");
+      if (++attempts === 1) {
+        await incrementElsewhere();
+        faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
+        faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
+      } else if (attempts === 2) {
+        faults.clear();
+        if (hasRival) await incrementElsewhere();
+      }
+    }));
+    assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("count"))), hasRival ? 3n : 2n);
+  });
+}
+
 for (
   const [name, effect] of [["has no leader", fault.notLeader()], ["is busy", fault.serverIsBusy()]] as const
 ) {
@@ -166,7 +190,9 @@ for (
       await txn.increment("count");
       if (rule !== undefined) return;
       await run(clientOf(1), (other) => other.increment("count"));
-      rule = fixture.cluster.faults.add({ method: "KvPessimisticLock" }, effect);
+      rule = fixture.cluster.faults.add({ method: ["KvPessimisticLock", "KvPrewrite"] }, effect);
+      // The outage outlasts the timeout of the pre-locks.
+      fixture.clock.timer(2 * MAX_BATCH_MS, () => fixture.cluster.faults.clear());
     }));
     assert.ok(rule !== undefined && rule.hits > 0);
     assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("count"))), 2n);
