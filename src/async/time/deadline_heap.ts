@@ -6,10 +6,17 @@ export interface HeapEntry {
   heapIndex: number;
 }
 
-interface HeapNode<Entry> {
+/** Not a literal, which V8 would pretenure; see `bytes/pretenure.ts`. */
+class HeapNode<Entry> {
   readonly entry: Entry;
   readonly at: number;
   readonly sequence: number;
+
+  constructor(entry: Entry, at: number, sequence: number) {
+    this.entry = entry;
+    this.at = at;
+    this.sequence = sequence;
+  }
 }
 
 /**
@@ -37,7 +44,7 @@ export class DeadlineHeap<Entry extends HeapEntry> {
   /** Adds an entry, or moves it to another deadline. */
   add(entry: Entry, at: number): void {
     this.remove(entry);
-    this.#siftUp({ entry, at, sequence: this.#nextSequence++ }, this.#nodes.length);
+    this.#siftUp(new HeapNode(entry, at, this.#nextSequence++), this.#nodes.length);
   }
 
   /** Removes an entry. Does nothing if it is not in this heap. */

@@ -67,17 +67,19 @@ export class DeadlineTimer {
   };
 }
 
-class DeadlineWaiter implements HeapEntry {
+/** A wait whose deadline {@linkcode SharedDeadlines} enforces. */
+export abstract class DeadlineWaiter implements HeapEntry {
   heapIndex = -1;
   isDone = false;
   readonly deadline: Deadline;
-  readonly callback: (reason: unknown) => void;
   stopListening: (() => void) | undefined;
 
-  constructor(deadline: Deadline, callback: (reason: unknown) => void) {
+  constructor(deadline: Deadline) {
     this.deadline = deadline;
-    this.callback = callback;
   }
+
+  /** Called once on expiry or abort, with the timeout error or the abort reason. */
+  abstract onExpired(reason: unknown): void;
 }
 
 /** Enforces the deadlines of many short waits with one timer. */
@@ -92,19 +94,31 @@ export class SharedDeadlines {
     this.#deadlineTimer = new DeadlineTimer(clock, (now) => this.#expire(now));
   }
 
-  /** Like {@linkcode Deadline.onExpired}. The deadline must not have expired yet. */
-  onExpired(deadline: Deadline, callback: (reason: unknown) => void): () => void {
-    const { token: signal } = deadline;
-    const waiter = new DeadlineWaiter(deadline, callback);
-    waiter.stopListening = signal && onAborted(signal, () => this.#fail(waiter, signal.reason));
-    this.#waiters.add(waiter, deadline.at);
-    this.#deadlineTimer.arm(deadline.at);
-    return () => this.#stop(waiter);
+  /** Starts a wait. Its deadline must not have expired yet. */
+  start(waiter: DeadlineWaiter): void {
+    const { token: signal, at } = waiter.deadline;
+    if (signal !== undefined) this.#listen(waiter, signal);
+    this.#waiters.add(waiter, at);
+    this.#deadlineTimer.arm(at);
+  }
+
+  /** Ends a wait. Returns false if it had already ended, for example by expiring. */
+  stop(waiter: DeadlineWaiter): boolean {
+    if (waiter.isDone) return false;
+    waiter.isDone = true;
+    waiter.stopListening?.();
+    this.#waiters.remove(waiter);
+    if (this.#waiters.size === 0) this.#deadlineTimer.unref();
+    return true;
   }
 
   /** Cancels the timer. No waits may be pending. */
   close(): void {
     this.#deadlineTimer.stop();
+  }
+
+  #listen(waiter: DeadlineWaiter, signal: AbortSignal): void {
+    waiter.stopListening = onAborted(signal, () => this.#fail(waiter, signal.reason));
   }
 
   /** Fails the expired waits and returns the earliest remaining deadline. */
@@ -117,15 +131,7 @@ export class SharedDeadlines {
   }
 
   #fail(waiter: DeadlineWaiter, reason: unknown): void {
-    this.#stop(waiter);
-    waiter.callback(reason);
-  }
-
-  #stop(waiter: DeadlineWaiter): void {
-    if (waiter.isDone) return;
-    waiter.isDone = true;
-    waiter.stopListening?.();
-    this.#waiters.remove(waiter);
-    if (this.#waiters.size === 0) this.#deadlineTimer.unref();
+    this.stop(waiter);
+    waiter.onExpired(reason);
   }
 }

@@ -27,6 +27,12 @@ export class SharedTimers implements Timers {
       : this.#foreground ??= new TimerQueue(this.#clock, {});
     return queue.add(this.#clock.now() + ms, callback);
   }
+
+  /** Cancels the clock's timers, which otherwise stay set for reuse. No timer may be pending. */
+  stop(): void {
+    this.#foreground?.stop();
+    this.#background?.stop();
+  }
 }
 
 class TimerQueue {
@@ -48,6 +54,10 @@ class TimerQueue {
   remove(timer: QueuedTimer): void {
     this.#heap.remove(timer);
     if (this.#heap.size === 0) this.#timer.unref();
+  }
+
+  stop(): void {
+    this.#timer.stop();
   }
 
   #fire(now: number): number {

@@ -33,8 +33,10 @@ import { type Clock, microtask, type Timer } from "../../async/time/clock.ts";
 import { type BackoffConfig, nextBackoffMs } from "../../async/operation/backoff.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { SharedDeadlines } from "../../async/time/deadline_timer.ts";
-import { type QueueEntry, WaitQueue } from "../../async/sync/wait_queue.ts";
+import type { Tracing } from "../../async/operation/tracing.ts";
+import { DeadlineWaiter, SharedDeadlines } from "../../async/time/deadline_timer.ts";
+import { SharedTimers } from "../../async/time/shared_timers.ts";
+import { WaitQueue } from "../../async/sync/wait_queue.ts";
 import { TikvError } from "../../errors.ts";
 import { serverAttributes } from "../../observe/tracer.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
@@ -44,17 +46,36 @@ import type { TsoRoute, TsoSource } from "./source.ts";
 import { type DecodedTso, openTsoStream, type TsoStream } from "./stream.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
 
-interface TsoWaiter extends QueueEntry {
-  readonly resolve: (timestamp: Timestamp) => void;
-  readonly reject: (error: unknown) => void;
+class TsoWaiter extends DeadlineWaiter {
   readonly operation: Operation | undefined;
   readonly startedAt: number;
-  stop: () => void;
-  isDone: boolean;
+  readonly promise: Promise<Timestamp>;
+  readonly resolve: (timestamp: Timestamp) => void;
+  readonly reject: (error: unknown) => void;
   /** Whether its batch is in flight. */
-  isSent: boolean;
+  isSent = false;
   /** The latest failure, reported as the cause of a timeout. */
   lastError: unknown;
+  readonly #queue: WaitQueue<TsoWaiter>;
+
+  constructor(
+    deadline: Deadline,
+    { operation, queue }: { readonly operation: Operation | undefined; readonly queue: WaitQueue<TsoWaiter> },
+  ) {
+    super(deadline);
+    this.operation = operation;
+    this.startedAt = deadline.clock.now();
+    this.#queue = queue;
+    const { promise, resolve, reject } = Promise.withResolvers<Timestamp>();
+    this.promise = promise;
+    this.resolve = resolve;
+    this.reject = reject;
+  }
+
+  onExpired(reason: unknown): void {
+    if (!this.isSent) this.#queue.recordDone();
+    this.reject(this.deadline.isAborted ? reason : this.deadline.timeoutError(ACTION, this.lastError));
+  }
 }
 
 interface Batch {
@@ -78,6 +99,8 @@ export class Tso {
   readonly #stopListening: () => void;
   readonly #latency: TsoLatencyRecorder;
   readonly #deadlines: SharedDeadlines;
+  /** The timeouts of the batches. */
+  readonly #timers: SharedTimers;
   readonly #waiters = new WaitQueue<TsoWaiter>();
   /** In-flight batches, in response order. */
   #batches: Batch[] = [];
@@ -104,6 +127,7 @@ export class Tso {
     this.#source = source;
     this.#latency = new TsoLatencyRecorder(conn.observe, conn.environment.clock);
     this.#deadlines = new SharedDeadlines(conn.environment.clock, ACTION);
+    this.#timers = new SharedTimers(conn.environment.clock);
     this.#stopListening = conn.members.onLeader((leader) => this.#onLeaderChange(leader.address));
     conn.options.idleDetector?.onIdle(() => this.#suspend());
   }
@@ -116,7 +140,12 @@ export class Tso {
   /** Returns a timestamp larger than all earlier ones. */
   timestamp(deadline: Deadline, operation?: Operation): Promise<Timestamp> {
     const { tracing } = this.#conn.options;
-    if (tracing === undefined) return this.#wait(deadline, operation);
+    return tracing === undefined
+      ? this.#wait(deadline, operation)
+      : this.#waitInSpan(tracing, deadline, operation);
+  }
+
+  #waitInSpan(tracing: Tracing, deadline: Deadline, operation: Operation | undefined): Promise<Timestamp> {
     const attributes = { "rpc.method": "Tso" };
     return tracing.run("Tso", {
       isClient: true,
@@ -130,27 +159,16 @@ export class Tso {
   }
 
   #wait(deadline: Deadline, operation: Operation | undefined): Promise<Timestamp> {
-    return new Promise((resolve, reject) => {
-      if (this.#isClosed) throw closedError();
-      deadline.throwIfExpired(ACTION);
-      const waiter: TsoWaiter = {
-        resolve,
-        reject,
-        operation,
-        startedAt: this.#conn.environment.clock.now(),
-        stop: () => {},
-        isDone: false,
-        isSent: false,
-        lastError: undefined,
-      };
-      waiter.stop = this.#deadlines.onExpired(deadline, (reason) => {
-        settle(waiter);
-        if (!waiter.isSent) this.#waiters.recordDone();
-        reject(deadline.isAborted ? reason : deadline.timeoutError(ACTION, waiter.lastError));
-      });
+    if (this.#isClosed) return Promise.reject(closedError());
+    const waiter = new TsoWaiter(deadline, { operation, queue: this.#waiters });
+    if (deadline.isAborted) waiter.reject(deadline.token?.reason);
+    else if (waiter.startedAt >= deadline.at) waiter.reject(deadline.timeoutError(ACTION));
+    else {
+      this.#deadlines.start(waiter);
       this.#waiters.add(waiter);
       this.#schedule();
-    });
+    }
+    return waiter.promise;
   }
 
   /** Rejects all waiters with `closed`. Idempotent. */
@@ -163,6 +181,7 @@ export class Tso {
     this.#requeue();
     if (this.#stream !== undefined) this.#dropStream(closedError());
     this.#rejectAll(() => closedError());
+    this.#timers.stop();
     this.#deadlines.close();
   }
 
@@ -174,6 +193,7 @@ export class Tso {
     if (this.#batches.length > 0 || this.#waiters.size > 0) return this.#conn.options.idleDetector?.touch();
     this.#endStream();
     this.#dropStream(new TikvError("connection", "The client is idle"));
+    this.#timers.stop();
     this.#deadlines.close();
   }
 
@@ -196,14 +216,14 @@ export class Tso {
     if (this.#isRecovering || this.#isClosed) return;
     if (this.#waiters.size === 0) return;
     if (tsoBatchWaitMs > 0) {
-      this.#flush = this.#conn.environment.clock.timer(tsoBatchWaitMs, () => this.#send());
+      this.#flush = this.#conn.environment.clock.timer(tsoBatchWaitMs, this.#send);
     } else {
       this.#flush = "microtask";
-      microtask(() => this.#send());
+      microtask(this.#send);
     }
   }
 
-  #send(): void {
+  readonly #send = (): void => {
     this.#flush = undefined;
     if (this.#isClosed || this.#isRecovering || this.#waiters.size === 0) return;
     this.#source.refreshIfStale();
@@ -214,7 +234,7 @@ export class Tso {
       if (waiter.operation !== undefined) waiter.operation.attempts++;
     }
     const stream = this.#currentStream() ?? this.#open();
-    const timer = this.#conn.environment.clock.timer(this.#conn.options.pdTimeoutMs, () => {
+    const timer = this.#timers.timer(this.#conn.options.pdTimeoutMs, () => {
       const detail = `no response after ${this.#conn.options.pdTimeoutMs} ms`;
       const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${detail}`);
       this.#source.recordFailure(stream.route, error);
@@ -223,7 +243,7 @@ export class Tso {
     this.#batches.push({ waiters, timer, sentAt: this.#conn.environment.clock.now() });
     stream.rpc.request(waiters.length, stream.isOneShot);
     this.#schedule();
-  }
+  };
 
   /** Returns the open stream, after dropping it if its route is outdated. */
   #currentStream(): OpenStream | undefined {
@@ -296,16 +316,18 @@ export class Tso {
     this.#failures = 0;
     this.#regressions = 0;
     this.#lastTs = timestampOf(response.physicalMs, response.logical);
-    this.#latency.record({ ...batch, address: stream.route.address, isFirst: !stream.hasResponded });
+    const { waiters, sentAt } = batch;
+    this.#latency.record({ waiters, sentAt, address: stream.route.address, isFirst: !stream.hasResponded });
     stream.hasResponded = true;
     if (stream.isOneShot) {
       stream.rpc.end();
       this.#stream = undefined;
     }
-    batch.waiters.forEach((waiter, index) => {
-      const timestamp = timestampOf(response.physicalMs, firstLogical + BigInt(index) * step);
-      if (settle(waiter)) waiter.resolve(timestamp);
-    });
+    let ts: bigint = firstTs;
+    for (const waiter of waiters) {
+      if (this.#deadlines.stop(waiter)) waiter.resolve(ts as Timestamp);
+      ts += step;
+    }
     this.#schedule();
   }
 
@@ -330,7 +352,9 @@ export class Tso {
     this.#requeue();
     this.#dropStream(error);
     for (const waiter of batch.waiters) {
-      if (settle(waiter)) waiter.reject(new TikvError(error.kind, error.message, { cause: error }));
+      if (this.#deadlines.stop(waiter)) {
+        waiter.reject(new TikvError(error.kind, error.message, { cause: error }));
+      }
     }
     this.#schedule();
   }
@@ -414,16 +438,10 @@ export class Tso {
   }
 
   #rejectAll(error: () => unknown): void {
-    for (const waiter of this.#waiters.dequeue(Infinity)) if (settle(waiter)) waiter.reject(error());
+    for (const waiter of this.#waiters.dequeue(Infinity)) {
+      if (this.#deadlines.stop(waiter)) waiter.reject(error());
+    }
   }
-}
-
-/** Marks a waiter as done. Returns false if it already was, for example after a timeout. */
-function settle(waiter: TsoWaiter): boolean {
-  if (waiter.isDone) return false;
-  waiter.isDone = true;
-  waiter.stop();
-  return true;
 }
 
 /** Identifies the allocator behind a stream. */

@@ -6,6 +6,7 @@ import { WaitQueue } from "../../../src/async/sync/wait_queue.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { DeadlineHeap } from "../../../src/async/time/deadline_heap.ts";
 import { SharedDeadlines } from "../../../src/async/time/deadline_timer.ts";
+import { startWait } from "../../helpers/deadline_waiter.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
 
 test("a heap under random adds, moves and removals expires entries as a stably sorted list does", () => {
@@ -42,7 +43,7 @@ test("expiring a shared deadline does not visit the other waiters", () =>
     let [visits, expired] = [0, 0];
     for (let at = 1; at <= waiters; at++) {
       const deadline = Object.defineProperty(Deadline.never(clock), "at", { get: () => (visits++, at) });
-      deadlines.onExpired(deadline, () => expired++);
+      startWait(deadlines, deadline, () => expired++);
     }
     await clock.advance(waiters);
     assert.equal(expired, waiters);

@@ -6,13 +6,15 @@ import { Deadline } from "../../../src/async/time/deadline.ts";
 import { SharedDeadlines } from "../../../src/async/time/deadline_timer.ts";
 import { kindOf } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
+import { startWait } from "../../helpers/deadline_waiter.ts";
 
 test("deadlines that share a timer each expire on time unless canceled", async () => {
   const clock = new ManualClock(0);
   const deadlines = new SharedDeadlines(clock, "wait");
   const expirations: unknown[] = [];
   const wait = (ms: number): () => void =>
-    deadlines.onExpired(
+    startWait(
+      deadlines,
       Deadline.after(clock, ms),
       (reason) => expirations.push([ms, clock.now(), kindOf(reason)]),
     );
@@ -30,7 +32,7 @@ test("an abort fires the callback once, and removing the last deadline cancels t
   const [first, second] = [new AbortController(), new AbortController()];
   const reasons: unknown[] = [];
   const wait = ({ signal }: AbortController): () => void =>
-    deadlines.onExpired(Deadline.after(clock, 10, signal), (reason) => reasons.push(reason));
+    startWait(deadlines, Deadline.after(clock, 10, signal), (reason) => reasons.push(reason));
   const [stopFirst, stopSecond] = [wait(first), wait(second)];
   first.abort("first");
   stopFirst();
