@@ -61,21 +61,22 @@ export interface OperationInit {
 
 export type SpanWrapper = <T>(work: () => Promise<T>) => Promise<T>;
 
-/**
- * Runs a public call from its admission to its last event.
- * @param decode converts the result once the call has ended, which saves its caller an async function
- */
-export function runOperation<T, R = T>(
+/** Runs a public call from its admission to its last event. */
+export function runOperation<T>(
   client: CallEnvironment,
   start: OperationInit,
   work: (operation: Operation) => Promise<T>,
-  decode?: (result: T) => R,
-): Promise<R> {
+): Promise<T> {
   // Not async, so that `start` does not outlive an `await`: V8 would pretenure the caller's literal.
-  return new PublicCall(client, start).run(work, decode);
+  const call = new PublicCall(client, start);
+  return call.admit() ?? call.run(work);
 }
 
-class PublicCall {
+/**
+ * One call. After `admit()`, `run()` takes it through the other steps. `raw.get()` takes them itself, in the async
+ * function that sends its request.
+ */
+export class PublicCall {
   readonly #client: CallEnvironment;
   readonly #name: string;
   readonly #options: CallOptions | undefined;
@@ -90,6 +91,8 @@ class PublicCall {
   /** Present if the call may emit `slow-call`. */
   readonly #times: LatencyBreakdown | undefined;
   #error: ErrorKind | "other" | undefined;
+  /** The limit that counts this call. */
+  #limit: CallLimit | undefined;
 
   constructor(client: CallEnvironment, start: OperationInit) {
     this.#client = client;
@@ -106,76 +109,64 @@ class PublicCall {
     if (slowCallMs !== Infinity) this.#times = new LatencyBreakdown(client.times);
   }
 
-  run<T, R>(work: (operation: Operation) => Promise<T>, decode: ((result: T) => R) | undefined): Promise<R> {
+  /** Returns the rejection of a refused call. An admitted call must `leave()`. */
+  admit(): Promise<never> | undefined {
     const { running, isAdmitted, isInternal, work: transaction } = this.#client;
     try {
       if (isAdmitted === true) running?.assertInScope();
       else running?.assertOpen(this.#name);
     } catch (error) {
-      this.#fail(error);
+      this.fail(error);
       this.#emit();
       return Promise.reject(withContext(error, { operation: this.#name }));
     }
     const limit = transaction === undefined && isInternal !== true ? running?.limit : undefined;
     const refusal = limit?.enter(this.#name, this.#isExempt);
-    if (limit === undefined || refusal === undefined) return this.#runAdmitted(work, decode, limit);
+    if (limit === undefined || refusal === undefined) {
+      this.#limit = limit;
+      running?.enter();
+      return undefined;
+    }
     // An overloaded client may refuse ten calls for each that it serves, so this path does not even throw.
-    this.#fail(refusal);
+    this.fail(refusal);
     this.#emit();
     return limit.rejections.reject(refusal);
   }
 
-  async #runAdmitted<T, R>(
-    work: (operation: Operation) => Promise<T>,
-    decode: ((result: T) => R) | undefined,
-    limit: CallLimit | undefined,
-  ): Promise<R> {
+  async run<T>(work: (operation: Operation) => Promise<T>): Promise<T> {
     const client = this.#client;
-    let result: T;
-    client.running?.enter();
     try {
       const delay = client.limiter?.enter();
       if (delay !== undefined) await delay;
-      const deadline = startTimeout(client, this.#name, this.#options, this.#defaults);
+      const deadline = this.startTimeout();
       // Wait before the operation exists, which saves memory for each of many waiting calls.
       const turn = this.#gate?.(deadline);
       const runInSpan = client.spanFor === undefined
         ? spanFor(client, this.#name)
         : client.spanFor(this.#name);
-      if (runInSpan !== undefined) result = await runInSpan(() => this.#runTraced(work, deadline, turn));
-      else {
-        if (turn !== undefined) await turn;
-        result = await work(this.#begin(deadline));
-      }
+      if (runInSpan !== undefined) return await this.#runInSpan(runInSpan, { work, deadline, turn });
+      if (turn !== undefined) await turn;
+      return await work(this.begin(deadline));
     } catch (error) {
-      const failure = this.#fail(error);
-      if (this.#error === "overloaded") await client.running?.limit?.rejections.nextTurn();
+      const failure = this.fail(error);
+      if (this.isOverloaded) await client.running?.limit?.rejections.nextTurn();
       throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
     } finally {
-      limit?.leave();
-      client.running?.leave();
-      this.#emit();
-    }
-    // Without `decode`, `R` is `T`.
-    return decode === undefined ? result as unknown as R : decode(result);
-  }
-
-  /** Converts the error inside the span, so that the span records the error that the caller receives. */
-  async #runTraced<T>(
-    work: (operation: Operation) => Promise<T>,
-    deadline: Deadline,
-    turn: Promise<void> | undefined,
-  ): Promise<T> {
-    try {
-      if (turn !== undefined) await turn;
-      return await work(this.#begin(deadline));
-    } catch (error) {
-      const failure = this.#fail(error);
-      throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
+      this.leave();
     }
   }
 
-  #begin(deadline: Deadline): Operation {
+  /** Whether the call has failed with `overloaded`. Its rejection must then wait for `Rejections.nextTurn()`. */
+  get isOverloaded(): boolean {
+    return this.#error === "overloaded";
+  }
+
+  /** Throws if the client is closed, the signal aborted or an option invalid. */
+  startTimeout(): Deadline {
+    return startTimeout(this.#client, this.#name, this.#options, this.#defaults);
+  }
+
+  begin(deadline: Deadline): Operation {
     const client = this.#client;
     this.#times?.addStep("turn", this.#elapsedMs());
     const times = this.#times ?? client.times;
@@ -183,12 +174,38 @@ class PublicCall {
   }
 
   /** Records the failure and returns the error for the caller. If invoked again, returns its argument. */
-  #fail(error: unknown): unknown {
+  fail(error: unknown): unknown {
     if (this.#error !== undefined) return error;
     if (error !== undefined && error === this.#pageCancelReason) this.#startedAt = undefined;
     const failure = this.#operation === undefined ? error : this.#operation.fail(error);
     this.#error = kindOf(failure);
     return failure;
+  }
+
+  leave(): void {
+    this.#limit?.leave();
+    this.#client.running?.leave();
+    this.#emit();
+  }
+
+  /** Converts the error inside the span, so that the span records the error that the caller receives. */
+  #runInSpan<T>(
+    runInSpan: SpanWrapper,
+    { work, deadline, turn }: {
+      readonly work: (operation: Operation) => Promise<T>;
+      readonly deadline: Deadline;
+      readonly turn: Promise<void> | undefined;
+    },
+  ): Promise<T> {
+    return runInSpan(async () => {
+      try {
+        if (turn !== undefined) await turn;
+        return await work(this.begin(deadline));
+      } catch (error) {
+        const failure = this.fail(error);
+        throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
+      }
+    });
   }
 
   /** Emits `call`, and `slow-call` if it applies. */
@@ -212,7 +229,6 @@ class PublicCall {
   }
 }
 
-/** Throws if the client is closed, the signal aborted or an option invalid. */
 function startTimeout(
   client: CallEnvironment,
   name: string,

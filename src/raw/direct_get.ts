@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// A fast path for `raw.get()`, which adds one promise reaction to `runOperation()`. The general path adds three
-// layers (`TypedReader.get`, `getValue` and `RegionSender.send`), which costs more CPU under load. Both paths must
-// behave the same.
+// A fast path for `raw.get()` in one async function. The general path adds four layers (`TypedReader.get`,
+// `runOperation`, `getValue` and `RegionSender.send`), which costs more CPU under load. Both paths must behave the
+// same.
 
-import type { Operation } from "../async/operation/operation.ts";
+import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import type { EntryCodec, KeyIn, ValueOut } from "../codec/coding.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { noopObserver } from "../observe/events.ts";
-import { type Routing, sendToKey, type Session } from "../plan/dispatch.ts";
+import { sendToKey, type Session } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
-import { runOperation, spanFor } from "../observe/lifecycle.ts";
+import { PublicCall, spanFor } from "../observe/lifecycle.ts";
 import { RegionSender, STALE, type Stale } from "../region/send.ts";
 import type { RawGetResponse } from "../rpc/commands/bodies.ts";
 import type { CallOptions } from "../types.ts";
@@ -41,50 +41,47 @@ export function getDirectly<K extends KeyCodec<unknown>, V extends Codec<unknown
   } catch (error) {
     return Promise.reject(error);
   }
-  return runOperation(
-    session,
-    { name: OPERATION_NAME, options, defaults },
-    (operation) => sendGet(scope, key, operation),
-    (value) => value === undefined ? undefined : codec.decodeValueOf(value, inputKey),
-  );
+  const call = new PublicCall(session, { name: OPERATION_NAME, options, defaults });
+  return call.admit() ?? runGet(call, scope, key, codec, inputKey);
 }
 
-function sendGet(scope: RawScope, key: Uint8Array, operation: Operation): Promise<Uint8Array | undefined> {
-  const { routing } = scope.session;
+async function runGet<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
+  call: PublicCall,
+  scope: RawScope,
+  key: Uint8Array,
+  codec: EntryCodec<K, V>,
+  inputKey: KeyIn<K>,
+): Promise<ValueOut<V> | undefined> {
+  const { routing, limiter, running } = scope.session;
   const sender = routing.sender as RegionSender;
-  const request = createGetRequest(scope, key);
-  const region = routing.regions.peek(key);
-  const pending = region && sender.sendToLeader(region, request, operation, operation.deadline.startedAt);
-  if (region === undefined || pending === undefined) {
-    return sendToKey(routing, key, { request, operation }).then(valueOf);
+  let value: Uint8Array | undefined;
+  try {
+    const delay = limiter?.enter();
+    if (delay !== undefined) await delay;
+    const operation = call.begin(call.startTimeout());
+    const request = createGetRequest(scope, key);
+    const region = routing.regions.peek(key);
+    const pending = region && sender.sendToLeader(region, request, operation, operation.deadline.startedAt);
+    let response: RawGetResponse | Stale = STALE;
+    if (region !== undefined && pending !== undefined) {
+      let first: RawGetResponse | undefined;
+      try {
+        first = await pending;
+      } catch (error) {
+        response = await sender.retry({ region, request, operation }, { error });
+      }
+      if (first !== undefined) {
+        const attempt = { region, request, operation };
+        response = sender.accept(attempt, first) ?? await sender.retry(attempt, { response: first });
+      }
+    }
+    value = valueOf(response === STALE ? await sendToKey(routing, key, { request, operation }) : response);
+  } catch (error) {
+    const failure = call.fail(error);
+    if (call.isOverloaded) await running?.limit?.rejections.nextTurn();
+    throw withCallerFrames(failure);
+  } finally {
+    call.leave();
   }
-  return pending.then(
-    (response) => {
-      const attempt = { region, request, operation };
-      const accepted = sender.accept(attempt, response);
-      if (accepted !== undefined) return valueOf(accepted);
-      return finishGet(sender.retry(attempt, { response }), { routing, key, request, operation });
-    },
-    (error) =>
-      finishGet(sender.retry({ region, request, operation }, { error }), {
-        routing,
-        key,
-        request,
-        operation,
-      }),
-  );
-}
-
-/** Continues after a first attempt that failed or was not accepted. */
-async function finishGet(
-  retry: Promise<RawGetResponse | Stale>,
-  { routing, key, request, operation }: {
-    readonly routing: Routing;
-    readonly key: Uint8Array;
-    readonly request: ReturnType<typeof createGetRequest>;
-    readonly operation: Operation;
-  },
-): Promise<Uint8Array | undefined> {
-  const response = await retry;
-  return valueOf(response === STALE ? await sendToKey(routing, key, { request, operation }) : response);
+  return value === undefined ? undefined : codec.decodeValueOf(value, inputKey);
 }
