@@ -47,6 +47,17 @@ export function pooledArray(length: number): Uint8Array {
   return new Uint8Array(blockBuffer, start, length);
 }
 
+/** Like {@linkcode pooledArray}, for zeroed 32-bit integers. */
+export function pooledInt32Array(length: number): Int32Array<ArrayBuffer> {
+  const bytes = length * Int32Array.BYTES_PER_ELEMENT;
+  if (bytes > MAX_ARRAY_BYTES || IS_ALLOCATION_CHEAP) return new Int32Array(length);
+  usedBytes = (usedBytes + 3) & ~3;
+  const start = reserve(bytes);
+  usedBytes += bytes;
+  // `pooledBytes()` leaves bytes behind when it gives up.
+  return new Int32Array(blockBuffer, start, length).fill(0);
+}
+
 /** Returns the offset of `length` free bytes in the block. */
 function reserve(length: number): number {
   if (usedBytes + length >= block.length) {

@@ -62,7 +62,7 @@ export class Semaphore {
     const release = (): void => {
       if (!isHeld) return;
       isHeld = false;
-      const [next] = this.#waiters.dequeue(1);
+      const next = this.#waiters.size === 0 ? undefined : this.#waiters.dequeue(1)[0];
       if (next === undefined) {
         this.#available++;
         return;

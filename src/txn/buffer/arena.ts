@@ -2,7 +2,7 @@
 // Flat storage of the write buffer: byte arenas, and one row of five 32-bit integers per entry.
 
 import { copyInto } from "../../bytes/concat.ts";
-import { pooledArray } from "../../bytes/pool.ts";
+import { pooledArray, pooledInt32Array } from "../../bytes/pool.ts";
 import { nonPretenuredArray } from "../../bytes/pretenure.ts";
 import type { KeyFlags } from "./key_flags.ts";
 
@@ -137,7 +137,8 @@ export class ChunkedInt32Array {
   #grow(): void {
     const first = this.#blocks[0];
     const isFullSize = this.#length >= BLOCK_LENGTH;
-    const block = new Int32Array(isFullSize ? BLOCK_LENGTH : Math.max(INITIAL_LENGTH, this.#length * 4));
+    const length = isFullSize ? BLOCK_LENGTH : Math.max(INITIAL_LENGTH, this.#length * 4);
+    const block = pooledInt32Array(length);
     if (isFullSize) this.#blocks.push(block);
     else {
       if (first !== undefined) block.set(first);

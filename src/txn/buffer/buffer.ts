@@ -16,6 +16,7 @@ import {
   BufferStore,
   type BufferView,
   copyWrite,
+  IdCursor,
   type PendingWrite,
   pendingWriteOf,
 } from "./buffer_store.ts";
@@ -221,7 +222,8 @@ export class WriteBuffer implements BufferView {
     const store = this.#store;
     const { states } = store;
     const includesLockOnly = options.lockOnly === true;
-    for (const id of store.iterate(range, options.reverse === true)) {
+    const cursor = new IdCursor(store, range, options.reverse === true);
+    for (let id = cursor.next(); id !== 0; id = cursor.next()) {
       this.#assertHasValues("read a value");
       if (states.length(id) === NO_VALUE && !(includesLockOnly && states.isPresent(id))) continue;
       const write = pendingWriteOf(store, states, id);
@@ -430,7 +432,8 @@ export class BufferSnapshot implements BufferView {
   ): Generator<BufferEntry, void, undefined> {
     const includesLockOnly = options.lockOnly === true;
     this.#assertOpen();
-    for (const entryId of this.#store.iterate(range, options.reverse === true)) {
+    const cursor = new IdCursor(this.#store, range, options.reverse === true);
+    for (let entryId = cursor.next(); entryId !== 0; entryId = cursor.next()) {
       this.#assertOpen();
       const { states, id } = this.#undoLog.asOf(entryId, this.#position);
       if (states.length(id) === NO_VALUE && !(includesLockOnly && states.isPresent(id))) continue;

@@ -83,29 +83,9 @@ export class BufferStore {
     this.#values.clear();
   }
 
-  /**
-   * Yields the IDs in a range, including those of removed keys. If keys are added during iteration, it
-   * resumes after the last key yielded.
-   */
-  *iterate(range: KeyRange, isReverse: boolean): Generator<number, void, undefined> {
-    let index = this.#index;
-    let revision = index.count;
-    let position = isReverse ? lastBefore(index, range.end) : index.seek(range.start);
-    while (position !== 0) {
-      const id = index.at(position);
-      if (isReverse) {
-        if (index.compare(id, 0, range.start) < 0) return;
-      } else if (range.end.length > 0 && index.compare(id, 0, range.end) >= 0) return;
-      yield id;
-      if (index === this.#index && revision === index.count) {
-        position = isReverse ? index.before(position) : index.after(position);
-        continue;
-      }
-      const key = index.key(id);
-      index = this.#index;
-      revision = index.count;
-      position = isReverse ? index.seekBefore(key) : firstAfter(index, key);
-    }
+  /** The keys. Compaction replaces the index. */
+  get index(): KeyIndex {
+    return this.#index;
   }
 
   get canCompact(): boolean {
@@ -141,6 +121,53 @@ export class BufferStore {
     this.#index = index;
     this.#values = values;
     this.#garbageBytes = 0;
+  }
+}
+
+/**
+ * Visits the IDs in a range, including those of removed keys. If keys are added in between, it resumes after the
+ * last key visited.
+ */
+export class IdCursor {
+  readonly #store: BufferStore;
+  readonly #range: KeyRange;
+  readonly #isReverse: boolean;
+  /** The index of `#position`, and its number of keys at that time. */
+  #index: KeyIndex;
+  #revision = 0;
+  #position: IndexPosition = 0;
+  #id = 0;
+
+  constructor(store: BufferStore, range: KeyRange, isReverse: boolean) {
+    this.#store = store;
+    this.#range = range;
+    this.#isReverse = isReverse;
+    this.#index = store.index;
+  }
+
+  /** Returns the next ID, or 0 at the end, after which it must not be called again. */
+  next(): number {
+    const { index } = this.#store;
+    this.#position = this.#advance(index);
+    this.#index = index;
+    this.#revision = index.count;
+    if (this.#position === 0) return 0;
+    const id = this.#id = index.at(this.#position);
+    const { start, end } = this.#range;
+    const isInRange = this.#isReverse
+      ? index.compare(id, 0, start) >= 0
+      : end.length === 0 || index.compare(id, 0, end) < 0;
+    return isInRange ? id : 0;
+  }
+
+  #advance(index: KeyIndex): IndexPosition {
+    const isReverse = this.#isReverse;
+    if (this.#id === 0) return isReverse ? lastBefore(index, this.#range.end) : index.seek(this.#range.start);
+    if (index === this.#index && this.#revision === index.count) {
+      return isReverse ? index.before(this.#position) : index.after(this.#position);
+    }
+    const key = this.#index.key(this.#id);
+    return isReverse ? index.seekBefore(key) : firstAfter(index, key);
   }
 }
 

@@ -223,7 +223,8 @@ export interface BatchStatus {
   isRejected?: boolean;
 }
 
-export interface CommitMutation {
+/** Not a literal, which V8 would pretenure; see `bytes/pretenure.ts`. */
+export class CommitMutation {
   readonly op: "put" | "insert" | "delete" | "lock" | "shared-lock" | "check-not-exists";
   readonly key: Uint8Array;
   /** Set for `put` and `insert`; dropped after the prewrite. */
@@ -231,6 +232,14 @@ export interface CommitMutation {
   readonly assertion: "none" | "exists" | "not-exists";
   /** The prewrite's `pessimistic_actions` entry: verify the pessimistic lock, check constraints, or skip. */
   check: "none" | "lock" | "constraint";
+
+  constructor({ op, key, value, assertion, check }: CommitMutation) {
+    this.op = op;
+    this.key = key;
+    this.value = value;
+    this.assertion = assertion;
+    this.check = check;
+  }
 }
 
 /** The buffered state of a key at commit. */

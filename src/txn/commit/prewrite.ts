@@ -6,6 +6,7 @@ import { Assertion, Op, PrewriteRequest_PessimisticAction } from "../../../gen/k
 import type { Operation, UndeterminedReason } from "../../async/operation/operation.ts";
 import { isPromise } from "../../async/runtime.ts";
 import { equalBytes } from "../../bytes/compare.ts";
+import { NO_PRETENURE, nonPretenuredArray } from "../../bytes/pretenure.ts";
 import { TikvError, TxnAbortedError, WriteConflictError } from "../../errors.ts";
 import { LazyBatcher, sendToKey } from "../../plan/dispatch.ts";
 import {
@@ -119,7 +120,7 @@ function splitGroups(
 ): PrewriteBatch[] {
   if (parent === undefined) state.regions = groups.length;
   const sizeOf = createMutationSizer(state);
-  const batches: PrewriteBatch[] = [];
+  const batches: PrewriteBatch[] = nonPretenuredArray();
   for (const { region, items } of groups) {
     const chunks = batchByBytes(items, sizeOf, state.limits.batchBytes);
     const isUnsplit = parent !== undefined && groups.length === 1 && chunks.length === 1;
@@ -127,6 +128,7 @@ function splitGroups(
     const txnSize = isUnsplit ? parent.txnSize : parent === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
     for (const mutations of chunks) {
       batches.push({
+        ...NO_PRETENURE,
         region,
         mutations,
         txnSize,
@@ -507,7 +509,7 @@ function forUpdateTsConstraints(
 }
 
 export function mutationBody({ op, key, value, assertion }: CommitMutation): MutationBody {
-  return { op: OPS[op], key, value, assertion: ASSERTIONS[assertion] };
+  return { ...NO_PRETENURE, op: OPS[op], key, value, assertion: ASSERTIONS[assertion] };
 }
 
 /**

@@ -10,9 +10,10 @@ import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { TikvError } from "../../errors.ts";
 import { type RequestSender, type Routing, sendItems, sendToKey } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
-import type { RegionRequest } from "../../region/request.ts";
+import type { RegionRequest, RequestOptions } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import { REGION_ROLLBACK } from "../../rpc/capabilities.ts";
+import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ResponseOf } from "../../rpc/commands/table.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
@@ -274,23 +275,28 @@ function regionVerId({ id, confVer, version }: Region): string {
  * caller retries.
  */
 export function idempotentSender(sender: RequestSender): RequestSender {
-  return {
-    request: (command, body, options) => sender.request(command, body, options),
-    async send<I, O>(
-      region: Region,
-      request: RegionRequest<I, O>,
-      operation: Operation,
-    ): Promise<O | typeof STALE> {
-      try {
-        return await sender.send(region, request, operation);
-      } catch (error) {
-        if (!TikvError.is(error) || error.kind !== "undetermined") throw error;
-        operation.clearUndetermined();
-        await operation.backoffs.wait("regionMiss", error, { regionId: region.id });
-        return STALE;
-      }
-    },
-  };
+  return new IdempotentSender(sender);
+}
+
+class IdempotentSender implements RequestSender {
+  readonly #sender: RequestSender;
+
+  constructor(sender: RequestSender) {
+    this.#sender = sender;
+  }
+
+  request<I, O>(command: Descriptor<I, O>, body: I, options?: RequestOptions): RegionRequest<I, O> {
+    return this.#sender.request(command, body, options);
+  }
+
+  send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | typeof STALE> {
+    return this.#sender.send(region, request, operation).catch(async (error): Promise<typeof STALE> => {
+      if (!TikvError.is(error) || error.kind !== "undetermined") throw error;
+      operation.clearUndetermined();
+      await operation.backoffs.wait("regionMiss", error, { regionId: region.id });
+      return STALE;
+    });
+  }
 }
 
 /**

@@ -31,6 +31,7 @@ import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { Semaphore } from "../../async/sync/semaphore.ts";
 import { equalBytes } from "../../bytes/compare.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { contains } from "../../bytes/key_range.ts";
@@ -156,7 +157,7 @@ export class PessimisticLocks {
    * On failure, the locks that this call acquired are rolled back.
    */
   async lock(
-    targets: readonly LockTarget[],
+    requested: readonly LockTarget[],
     options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
@@ -164,10 +165,25 @@ export class PessimisticLocks {
     const permit = (operation.deadline.isAborted ? undefined : this.#mutex.tryAcquire()) ??
       await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION);
     try {
-      const unlockedTargets = targets.filter(({ key }) =>
-        options.isPreLock === true ? !this.isPreLocked(key) : needsLock(this.heldLock(key), options.isShared)
-      );
-      return await this.#lock(unlockedTargets, options, operation);
+      const targets = this.#unlockedTargets(requested, options);
+      if (targets.length === 0) return [];
+      const keys = targets.map(({ key }) => key);
+      // TiKV would make a shared lock wait for the transaction's own exclusive one.
+      if (options.isShared) this.#startRollback(keys.filter((key) => this.isPreLocked(key)));
+      if (this.#cleanup !== undefined) await this.#cleanup.wait(keys, operation);
+      this.#requested = keys;
+      const hadPrimary = this.#primary !== undefined;
+      let locked: LockedKey[];
+      try {
+        locked = await this.#lockAll(targets, options, operation);
+      } catch (error) {
+        await this.#rollBackFailedCall(targets, error, operation);
+        if (!hadPrimary) this.#forgetPrimary();
+        throw error;
+      }
+      for (const key of keys) this.#undetermined.delete(key);
+      this.#record(locked, options);
+      return locked;
     } finally {
       this.#requested = NO_KEYS;
       this.#requestedSet = undefined;
@@ -288,12 +304,12 @@ export class PessimisticLocks {
     });
   }
 
-  async #lock(
-    targets: readonly LockTarget[],
-    options: LockCallOptions,
-    operation: Operation,
-  ): Promise<LockedKey[]> {
-    if (targets.length === 0) return [];
+  /** Returns the targets that need a request. Throws if there are some and they cannot be locked. */
+  #unlockedTargets(requested: readonly LockTarget[], options: LockCallOptions): readonly LockTarget[] {
+    const targets = requested.filter(({ key }) =>
+      options.isPreLock === true ? !this.isPreLocked(key) : needsLock(this.heldLock(key), options.isShared)
+    );
+    if (targets.length === 0) return targets;
     this.assertAlive();
     if (this.#statementLocks !== undefined && options.isShared) {
       throw new TikvError("misuse", "Cannot lock in share mode: a statement with fair locking is running");
@@ -304,36 +320,35 @@ export class PessimisticLocks {
         "Cannot lock in share mode: the transaction needs an exclusive lock first, which becomes its primary",
       );
     }
-    const keys = targets.map(({ key }) => key);
-    // TiKV would make a shared lock wait for the transaction's own exclusive one.
-    if (options.isShared) this.#startRollback(keys.filter((key) => this.isPreLocked(key)));
-    if (this.#cleanup !== undefined) await this.#cleanup.wait(keys, operation);
-    this.#requested = keys;
-    const hadPrimary = this.#primary !== undefined;
-    let locked: LockedKey[] = [];
-    try {
-      let pendingTargets = targets;
-      if (options.locksOnlyIfExists && targets.length > 1) {
-        // With lock_only_if_exists, lock one key at a time until one exists and becomes the primary.
-        while (this.#primary === undefined && pendingTargets.length > 0) {
-          locked = [...locked, ...await this.#lockBatch(pendingTargets.slice(0, 1), options, operation)];
-          pendingTargets = pendingTargets.slice(1);
-        }
-      }
-      if (pendingTargets.length > 0) {
-        const acquired = this.#needsOrder(pendingTargets, options)
-          ? await this.#lockInOrder(pendingTargets, options, operation)
-          : await this.#lockBatch(pendingTargets, options, operation);
-        locked = locked.length === 0 ? acquired : locked.concat(acquired);
-      }
-    } catch (error) {
-      await this.#rollBackFailedCall(targets, error, operation);
-      if (!hadPrimary) this.#forgetPrimary();
-      throw error;
+    return targets;
+  }
+
+  #lockAll(
+    targets: readonly LockTarget[],
+    options: LockCallOptions,
+    operation: Operation,
+  ): Promise<LockedKey[]> {
+    if (options.locksOnlyIfExists && targets.length > 1 && this.#primary === undefined) {
+      return this.#lockUntilPrimary(targets, options, operation);
     }
-    for (const { key } of targets) this.#undetermined.delete(key);
-    this.#record(locked, options);
-    return locked;
+    return this.#needsOrder(targets, options)
+      ? this.#lockInOrder(targets, options, operation)
+      : this.#lockBatch(targets, options, operation);
+  }
+
+  /** With lock_only_if_exists, locks one key at a time until one exists and becomes the primary, then the rest. */
+  async #lockUntilPrimary(
+    targets: readonly LockTarget[],
+    options: LockCallOptions,
+    operation: Operation,
+  ): Promise<LockedKey[]> {
+    const locked: LockedKey[] = [];
+    let count = 0;
+    while (this.#primary === undefined && count < targets.length) {
+      locked.push(...await this.#lockBatch(targets.slice(count, ++count), options, operation));
+    }
+    if (count === targets.length) return locked;
+    return locked.concat(await this.#lockAll(targets.slice(count), options, operation));
   }
 
   /**
@@ -453,6 +468,7 @@ export class PessimisticLocks {
     // From here a request may be in flight, even after the call ends.
     for (const { key } of targets) this.#undetermined.add(key);
     const call: LockCall = {
+      ...NO_PRETENURE,
       options,
       txn: this.#txn,
       primary,

@@ -14,6 +14,7 @@ import { noopObserver } from "../../observe/events.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { isPromise } from "../../async/runtime.ts";
 import { equalBytes } from "../../bytes/compare.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { redactKey } from "../../bytes/redact.ts";
 import { TikvError, withContext } from "../../errors.ts";
 import { batchByBytes, type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
@@ -107,22 +108,46 @@ export interface LockCall {
   readonly onAbandon: (targets: readonly LockTarget[], response: Promise<PessimisticLockResponse>) => void;
 }
 
-export interface LockBatch {
+/** The keys of one request. */
+class LockBatch implements LateResponseHandler {
+  readonly call: LockCall;
   readonly region: Region;
   readonly targets: readonly LockTarget[];
   isRetry: boolean;
+  /** After the lock TTL, other transactions can resolve any lock that a late response has acquired. */
+  readonly timeoutMs = MANAGED_LOCK_TTL_MS;
+
+  constructor(
+    call: LockCall,
+    { region, items }: ItemsShard<LockTarget>,
+    { isRetry }: { readonly isRetry: boolean },
+  ) {
+    this.call = call;
+    this.region = region;
+    this.targets = items;
+    this.isRetry = isRetry;
+  }
+
+  onResponse(response: Promise<unknown>): void {
+    this.call.onAbandon(this.targets, response as Promise<PessimisticLockResponse>);
+  }
 }
 
 /** Sends the batches of a lock call, the primary's first. */
-export async function sendLocks(
+export function sendLocks(
   call: LockCall,
   targets: readonly LockTarget[],
   operation: Operation,
 ): Promise<void> {
-  let batches = buildBatches(call, targets, { operation, isRetry: false });
-  if (isPromise(batches)) batches = await batches;
+  const batches = buildBatches(call, targets, { operation, isRetry: false });
+  return isPromise(batches)
+    ? batches.then((loaded) => sendBatches(call, loaded, operation))
+    : sendBatches(call, batches, operation);
+}
+
+function sendBatches(call: LockCall, batches: LockBatch[], operation: Operation): Promise<void> {
   let isBlocked = false;
-  const work = (batch: LockBatch, child: Operation) => lockBatch(call, { batch, onBlocked }, child);
+  const work = (batch: LockBatch, child: Operation) => lockBatch(batch, onBlocked, child);
   const onBlocked = call.options.onBlocked && ((key: Uint8Array): void => {
     isBlocked = true;
     call.options.onBlocked?.(key);
@@ -131,9 +156,10 @@ export async function sendLocks(
   const primaryIndex = batches.length === 1
     ? -1
     : batches.findIndex((batch) => batch.targets.some(({ key }) => equalBytes(key, call.primary)));
+  if (primaryIndex < 0) return runShards(batches, work, run);
   // A resolver would roll back a secondary lock whose primary is missing.
-  if (primaryIndex >= 0) await runShards(batches.splice(primaryIndex, 1), work, run);
-  if (!isBlocked) await runShards(batches, work, run);
+  return runShards(batches.splice(primaryIndex, 1), work, run)
+    .then(() => isBlocked ? undefined : runShards(batches, work, run));
 }
 
 /** Groups keys by region and size. Returns a promise only if it must load a region. */
@@ -151,11 +177,7 @@ function buildBatches(
     keyOf: ({ key }) => key,
     toBatches: (items) => batchByBytes(items, sizeOf, batchBytes),
   });
-  const toBatch = ({ region, items }: ItemsShard<LockTarget>): LockBatch => ({
-    region,
-    targets: items,
-    isRetry,
-  });
+  const toBatch = (shard: ItemsShard<LockTarget>): LockBatch => new LockBatch(call, shard, { isRetry });
   return isPromise(shards) ? shards.then((loaded) => loaded.map(toBatch)) : shards.map(toBatch);
 }
 
@@ -172,17 +194,12 @@ interface Blockers {
 
 /** Locks the keys of a batch. Returns replacement batches if it must be regrouped. */
 async function lockBatch(
-  call: LockCall,
-  { batch, onBlocked }: Pick<LockCallOptions, "onBlocked"> & { readonly batch: LockBatch },
+  batch: LockBatch,
+  onBlocked: LockCallOptions["onBlocked"],
   operation: Operation,
 ): Promise<LockBatch[] | undefined> {
+  const { call } = batch;
   const { session, context, locks, startTs } = call.txn;
-  const lateHandler: LateResponseHandler = {
-    // Stop awaiting a late response after the lock TTL: by then, other transactions can resolve any lock that
-    // it acquired.
-    timeoutMs: MANAGED_LOCK_TTL_MS,
-    onResponse: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockResponse>),
-  };
   // PessimisticLock is idempotent: a retry finds the transaction's own lock.
   const sender = idempotentSender(session.routing.sender);
   let blockers: Blockers | undefined;
@@ -190,7 +207,7 @@ async function lockBatch(
     for (;;) {
       operation.deadline.throwIfExpired("lock keys");
       const body = lockBody(call, batch, waitMsOf(call, blockers?.ttlMs, operation));
-      const options = { context, isRetry: batch.isRetry, lateHandler };
+      const options = { ...NO_PRETENURE, context, isRetry: batch.isRetry, lateHandler: batch };
       const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
       const attempts = operation.attempts;
       const sentAt = operation.environment.clock.now();
@@ -201,7 +218,7 @@ async function lockBatch(
         const halves = splitInHalf({ region: batch.region, items: batch.targets }, error);
         // The response was too large. The locks are acquired, and smaller requests return their values.
         operation.clearUndetermined();
-        return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));
+        return halves.map((half) => new LockBatch(call, half, { isRetry: true }));
       }
       if (response === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });
       if (operation.attempts > attempts + 1) batch.isRetry = true;
@@ -369,7 +386,7 @@ function waitMsOf(
 }
 
 /** Builds a PessimisticLockRequest. A negative `waitMs` means no-wait. */
-export function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): PessimisticLockBody {
+function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): PessimisticLockBody {
   const { txn, forUpdateTs, options } = call;
   return {
     mutations: targets.map(({ key, shouldNotExist }) => ({

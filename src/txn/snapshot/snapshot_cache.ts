@@ -4,6 +4,7 @@ import type { TimeSlicer } from "../../async/time/time_slice.ts";
 import { copyBytes, copyInto, EMPTY, IS_ALLOCATION_CHEAP } from "../../bytes/concat.ts";
 import { insertUnchecked, KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { pooledArray } from "../../bytes/pool.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 
 export interface VersionedBytes {
   readonly value: Uint8Array;
@@ -118,6 +119,7 @@ export class SnapshotCache {
     if (this.#sizeBytes + size > this.#limitBytes) this.#evict(size);
     const value = read === undefined ? undefined : this.#copy(read.value, pendingBytes);
     insertUnchecked(this.#entries, this.#copy(key, pendingBytes), {
+      ...NO_PRETENURE,
       value,
       commitTs: read?.commitTs ?? 0n,
       size,

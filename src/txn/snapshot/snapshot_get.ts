@@ -4,6 +4,7 @@
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeySet } from "../../bytes/key_map.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { TikvError } from "../../errors.ts";
 import { LazyBatcher, sendToKey } from "../../plan/dispatch.ts";
 import { type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
@@ -21,7 +22,7 @@ export async function getFromStore(
   { operation, needsCommitTs }: { readonly operation: Operation; readonly needsCommitTs: boolean },
 ): Promise<VersionedBytes | undefined> {
   const { routing } = snapshot.deps.session;
-  const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
+  const body = { ...NO_PRETENURE, key, version: snapshot.ts, needCommitTs: needsCommitTs };
   const { resolved } = snapshot;
   let resolver: ReadLockResolver | undefined;
   try {
@@ -32,7 +33,7 @@ export async function getFromStore(
       const response = await snapshot.record(
         request,
         operation,
-        () => sendToKey(routing, key, { request, operation }),
+        () => sendToKey(routing, key, { ...NO_PRETENURE, request, operation }),
       );
       if (response.error === undefined) {
         // An empty value counts as existing: other clients may write one.

@@ -2,6 +2,7 @@
 // Drives a commit: plans the mutations, takes local latches, runs the committer and reports the outcome.
 
 import type { Operation } from "../../async/operation/operation.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { attachToJson } from "../../bytes/json_form.ts";
 import { kindOf } from "../../errors.ts";
 import { noopObserver } from "../../observe/events.ts";
@@ -34,7 +35,8 @@ export async function commitWrites(data: CommitContext, operation: Operation): P
     return await commitPipeline(data, pipeline, operation);
   }
   if (data.guards !== undefined) await data.guards.check(data.buffer, storedValueReader(data), operation);
-  const isContended = await data.hooks?.beforeCommit(data, operation);
+  let isContended = data.hooks?.beforeCommit(data, operation);
+  if (isPromise(isContended)) isContended = await isContended;
   let endReservation: (() => void) | undefined;
   let latchGuard: LatchGuard | undefined;
   let commitState: CommitState | undefined;

@@ -36,14 +36,18 @@ export function lockKeys(
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
   // Copy the keys: the locks outlive the call, and scanForUpdate() returns the originals to the caller.
-  const keys = request.keys.toSorted(compareBytes)
-    .filter((key, index, sorted) => index === 0 || !equalBytes(key, sorted[index - 1] as Uint8Array))
-    .map(copyBytes);
+  const keys = sortedDistinct(request.keys).map(copyBytes);
   return (data.settings.isPessimistic ? lockPessimistic : lockOptimistic)(
     data,
     { ...request, keys },
     operation,
   );
+}
+
+function sortedDistinct(keys: readonly Uint8Array[]): readonly Uint8Array[] {
+  if (keys.length < 2) return keys;
+  return keys.toSorted(compareBytes)
+    .filter((key, index, sorted) => index === 0 || !equalBytes(key, sorted[index - 1] as Uint8Array));
 }
 
 async function lockOptimistic(

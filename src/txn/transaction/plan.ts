@@ -6,6 +6,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../../bytes/concat.ts";
+import { NO_PRETENURE, nonPretenuredArray } from "../../bytes/pretenure.ts";
 import { keyExistsMessage, redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
@@ -18,7 +19,7 @@ import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import {
   assertionOf,
   type BufferedKey,
-  type CommitMutation,
+  CommitMutation,
   type CommitterOptions,
   type CommitVersionstamp,
   mutationOpOf,
@@ -85,7 +86,7 @@ export async function planCommit(
   const lockedAtCommit = data.locksWrites
     ? await lockUnlockedKeys(data, { excludedKeys, operation, isContended })
     : undefined;
-  const mutations: CommitMutation[] = [];
+  const mutations: CommitMutation[] = nonPretenuredArray();
   let stashedError: TikvError | undefined;
   const timeSlicer = new TimeSlicer(operation.deadline.clock);
   for (const entry of data.buffer.entries(ALL_KEYS, { lockOnly: true })) {
@@ -128,6 +129,7 @@ export async function planCommit(
   const primary = choosePrimary(data, mutations);
   if (data.locksWrites) data.locks.usePrimary(primary);
   return {
+    ...NO_PRETENURE,
     mutations,
     primary,
     canUseAsyncCommit: canCommitInPrewrite && isRecoverable && !mayWait && fitsAsyncCommit(data, mutations) &&
@@ -292,7 +294,7 @@ function toMutation(
   const op = mutationOpOf(bufferedKey);
   if (op === undefined) return undefined;
   const { key, flags, write } = entry;
-  return {
+  return new CommitMutation({
     op,
     key,
     value: (op === "put" || op === "insert") && write.kind === "value" ? write.value : undefined,
@@ -300,7 +302,7 @@ function toMutation(
     check: data.reads.isHistorical && lockedAtCommit?.has(key) === true
       ? "constraint"
       : pessimisticActionOf(bufferedKey),
-  };
+  });
 }
 
 /**

@@ -2,6 +2,7 @@
 
 import { isPromise } from "../../async/runtime.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
+import { nonPretenuredArray } from "../../bytes/pretenure.ts";
 import { describeType, type KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
@@ -176,7 +177,9 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return this.#core.call({ name }, async () => {
       checkCallOptions(options, LOCK_OPTION_NAMES);
       const isShared = checkBoolean("shared", options.shared ?? false);
-      await this.#lock(name, { keys: this.#encodeKeys(keys), isShared, resultKind: "nothing", options });
+      const encoded = nonPretenuredArray<Uint8Array>();
+      for (const key of checkIterable(keys, "keys")) encoded.push(this.#encodeKeyPooled(key));
+      await this.#lock(name, { keys: encoded, isShared, resultKind: "nothing", options });
     });
   }
 
@@ -498,7 +501,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return assertKeySize(this.#core.txn.session.settings, this.#codec.encodeKey(key));
   }
 
-  /** Encodes into a short-lived buffer, for keys that the write buffer copies. */
+  /** Encodes into a short-lived buffer, for keys that the write buffer or a lock call copies. */
   #encodeKeyPooled(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#codec.encodeKeyPooled(key), "txn");
   }
