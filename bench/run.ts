@@ -50,6 +50,7 @@ What is measured (default: raw calls next to client-go):
   --seconds N          of each round (default: 0.5)
   --warm-up N          seconds before the first round of each operation (default: 1)
   --against FOLDER     another version of the sources, measured in the same rounds as "before"
+  --bare               adds the bare lower bound to --brief, or to --pd (the leader of PD; API V1)
   --contract           adds floors for scan and snapshotBatchGet: only the work that their API requires
   --peer PROGRAM       one more client: it gets the address of PD, and reads and writes lines as go/load.go does
   --playground         measures against the playground instead of the stub
@@ -85,6 +86,7 @@ const { values: options } = parseArgs({
     callers: { type: "string" },
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "0.5" },
+    bare: { type: "boolean", default: false },
     contract: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
     playground: { type: "boolean", default: false },
@@ -180,8 +182,7 @@ if (options.turns) {
 const contenders = await buildClients({
   go: goPath,
   runtimes,
-  // The bare stream has the stub's region built in.
-  hasBare: isStub && figures === undefined && !options["half-load"],
+  hasBare: options.bare || (isStub && figures === undefined && !options["half-load"]),
   hasContract: options.contract,
   peers: options.peer,
   against: options.against,

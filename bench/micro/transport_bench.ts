@@ -17,6 +17,7 @@ import { createHttp2Transport, type Http2Transport } from "../../src/rpc/http2/t
 import { benchKeys, type Call, measure } from "../harness/load.ts";
 import { aligned, median } from "../harness/table.ts";
 import { BareStream } from "../workloads/bare_stream.ts";
+import { locateBareTarget } from "../workloads/bare_target.ts";
 
 const [key = new Uint8Array()] = benchKeys();
 const context = { regionId: 4n, regionEpoch: { confVer: 1n, version: 1n }, peer: { id: 5n, storeId: 1n } };
@@ -82,8 +83,9 @@ const stub = fileURLToPath(new URL("raw_get_stub.ts", import.meta.url));
 const server = spawn(process.execPath, [stub], { stdio: ["ignore", "pipe", "inherit"] });
 try {
   const address = `127.0.0.1:${Number(String((await once(server.stdout, "data"))[0]))}`;
-  const bare = await BareStream.open(address);
-  const streamed = await BareStream.open(address, withWebStreams(createHttp2Transport()));
+  const target = await locateBareTarget(address);
+  const bare = await BareStream.open(target);
+  const streamed = await BareStream.open(target, withWebStreams(createHttp2Transport()));
   const sessionManager = new Http2SessionManager(`http://${address}`);
   const client = createClient(Tikv, createGrpcTransport({ baseUrl: `http://${address}`, sessionManager }));
   const variants: Readonly<Record<string, Call>> = {

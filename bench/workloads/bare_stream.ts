@@ -13,22 +13,14 @@ import {
   sendMessage,
 } from "../../src/rpc/batch/stream.ts";
 import { type BatchItem, BatchResponses, writeBatchRequest } from "../../src/rpc/batch/wire.ts";
-import { encodeRegionContext } from "../../src/rpc/commands/context.ts";
 import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
 import { createHttp2Transport, type Http2Transport } from "../../src/rpc/http2/transport.ts";
 import type { WireStream } from "../../src/rpc/transport.ts";
+import type { BareTarget } from "./bare_target.ts";
 
 const MAX_BATCH = 128;
-
-/** The stub's only region. */
-const CONTEXT: Uint8Array = encodeRegionContext({
-  regionId: 4n,
-  confVer: 1n,
-  version: 1n,
-  apiVersion: 0,
-  keyspaceId: 0,
-  peer: { id: 5n, storeId: 1n, role: "voter" },
-});
+/** The most IDs between the oldest call in flight and the newest. */
+const MAX_PENDING = 16_384;
 
 interface PendingCall extends BatchItem {
   readonly command: Descriptor<unknown, unknown>;
@@ -36,18 +28,21 @@ interface PendingCall extends BatchItem {
   readonly reject: (error: unknown) => void;
 }
 
-/** One stream to the stub, which responds in the order of the requests. */
+/** One stream to the leader of one region. */
 export class BareStream {
   readonly #transport: Http2Transport;
   readonly #stream: WireStream;
   readonly #writer = new ProtoWriter(64 * 1024);
   readonly #responses = new BatchResponses();
-  readonly #sent: PendingCall[][] = [];
+  readonly #context: Uint8Array;
+  /** By ID, modulo the length. */
+  readonly #sent: (PendingCall | undefined)[] = Array.from({ length: MAX_PENDING }, () => undefined);
   #queue: PendingCall[] = [];
   #assembled: Uint8Array | undefined;
   #lastId = 0;
 
-  constructor(transport: Http2Transport, address: string) {
+  constructor(transport: Http2Transport, { store: address, context }: BareTarget) {
+    this.#context = context;
     this.#transport = transport;
     const deadline = Deadline.never(systemClock);
     this.#stream = transport.stream({ address, kind: "store" }, BATCH_COMMANDS_PATH, {
@@ -55,17 +50,17 @@ export class BareStream {
       allocate: (size) => this.#assembled = acquireBuffer(size),
       onClose: (status) => {
         const error = new Error(`the stream ended: ${status.message}`);
-        for (const { reject } of this.#sent.flat()) reject(error);
+        for (const call of this.#sent) call?.reject(error);
       },
     }, { deadline });
   }
 
   static async open(
-    address: string,
+    target: BareTarget,
     transport: Http2Transport = createHttp2Transport(),
   ): Promise<BareStream> {
-    await transport.connect({ address, kind: "store" }, Deadline.after(systemClock, 5_000));
-    return new BareStream(transport, address);
+    await transport.connect({ address: target.store, kind: "store" }, Deadline.after(systemClock, 5_000));
+    return new BareStream(transport, target);
   }
 
   /** Encodes the request synchronously, which is the one copy that buffer ownership requires. */
@@ -74,7 +69,7 @@ export class BareStream {
       if (this.#queue.length === 0) microtask(() => this.#flush());
       const tag = command.batchTag ?? 0;
       const body = command.encode(plain);
-      this.#queue.push({ id: ++this.#lastId, tag, context: CONTEXT, body, command, resolve, reject });
+      this.#queue.push({ id: ++this.#lastId, tag, context: this.#context, body, command, resolve, reject });
     }) as Promise<O>;
   }
 
@@ -88,7 +83,7 @@ export class BareStream {
     this.#queue = [];
     for (let from = 0; from < queue.length; from += MAX_BATCH) {
       const batch = queue.slice(from, from + MAX_BATCH);
-      this.#sent.push(batch);
+      for (const call of batch) this.#sent[call.id % MAX_PENDING] = call;
       sendMessage(this.#stream, writeBatchRequest(this.#writer, batch, 0));
     }
   }
@@ -97,13 +92,21 @@ export class BareStream {
     const responses = this.#responses;
     const reader = new ProtoReader(message);
     responses.read(reader);
-    this.#sent.shift()?.forEach(({ command, resolve }, index) => {
+    for (let index = 0; index < responses.count; index++) {
+      const id = responses.ids[index] ?? 0;
+      const call = this.#sent[id % MAX_PENDING];
+      if (call?.id !== id) throw new Error(`Cannot match response ${id} to a request`);
+      this.#sent[id % MAX_PENDING] = undefined;
       reader.pos = responses.starts[index] ?? 0;
       reader.end = responses.ends[index] ?? 0;
       reader.tag();
       reader.enter();
-      resolve(command.decodeFrom?.(reader));
-    });
+      const response = call.command.decodeFrom?.(reader) as { readonly regionError?: unknown };
+      // The store would do no work, and the measurement would be meaningless.
+      if (response.regionError !== undefined) {
+        call.reject(new Error("Cannot continue: the region has changed"));
+      } else call.resolve(response);
+    }
     if (message === this.#assembled) releaseBuffer(message);
   }
 }

@@ -69,13 +69,18 @@ export function bareTxnLoad(
   };
 }
 
-/** One TSO stream to the stub. The callers of one microtask checkpoint share a request. */
+/** One TSO stream to PD's leader. The callers of one microtask checkpoint share a request. */
 export class BareTso {
   readonly #stream: WireStream;
   readonly #sent: Waiter[][] = [];
+  readonly #clusterId: bigint;
   #queue: Waiter[] = [];
 
-  constructor(transport: Transport, address: string) {
+  constructor(
+    transport: Transport,
+    { address, clusterId }: { readonly address: string; readonly clusterId: bigint },
+  ) {
+    this.#clusterId = clusterId;
     this.#stream = transport.stream({ address, kind: "pd" }, "/pdpb.PD/Tso", {
       onMessage: (message) => this.#onMessage(message),
       onClose: (status) => {
@@ -97,7 +102,7 @@ export class BareTso {
 
   #flush(): void {
     this.#sent.push(this.#queue);
-    this.#stream.send(encodeTsoRequest({ clusterId: 0n, callerId: "" }, this.#queue.length));
+    this.#stream.send(encodeTsoRequest({ clusterId: this.#clusterId, callerId: "" }, this.#queue.length));
     this.#queue = [];
   }
 

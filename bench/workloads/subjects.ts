@@ -15,6 +15,7 @@ import { COMMANDS } from "../../src/rpc/commands/table.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 import { BATCH_GET_KEYS, benchKeys, type Call, KEY_COUNT, mixOf, SCAN_ROWS, VALUE } from "../harness/load.ts";
 import { BareStream } from "./bare_stream.ts";
+import { locateBareTarget } from "./bare_target.ts";
 import { BareTso, bareTxnLoad } from "./bare_txn.ts";
 import { flatBatchGet, flatScan } from "./flat_reads.ts";
 import { isTxnLoad, txnLoad } from "./txn_load.ts";
@@ -77,9 +78,10 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
   };
 }
 
-async function bareStream(store: string): Promise<Subject> {
+async function bareStream(pd: string): Promise<Subject> {
+  const target = await locateBareTarget(pd);
   const transport = createHttp2Transport();
-  const stream = await BareStream.open(store, transport);
+  const stream = await BareStream.open(target, transport);
   let tso: BareTso | undefined;
   const calls: Readonly<Record<string, Call>> = {
     get: (iteration) => stream.call(COMMANDS.RawGet, { key: key(iteration) }),
@@ -91,7 +93,11 @@ async function bareStream(store: string): Promise<Subject> {
   return {
     call: (operation) =>
       calls[operation] ??
-        bareTxnLoad(operation, { stream, tso: tso ??= new BareTso(transport, store), keys }),
+        bareTxnLoad(operation, {
+          stream,
+          tso: tso ??= new BareTso(transport, { ...target, address: pd }),
+          keys,
+        }),
     close: () => {
       tso?.end();
       return stream.close();
