@@ -5,6 +5,7 @@
 import { Op, PessimisticLockWakeUpMode, PrewriteRequest_PessimisticAction } from "../../gen/kvrpcpb_pb.ts";
 import { microtask, systemClock } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
+import { ProtoWriter } from "../../src/bytes/writer.ts";
 import { decodeTsoResponse, encodeTsoRequest } from "../../src/pd/tso/stream.ts";
 import { COMMANDS } from "../../src/rpc/commands/table.ts";
 import type { Transport, WireStream } from "../../src/rpc/transport.ts";
@@ -74,6 +75,7 @@ export class BareTso {
   readonly #stream: WireStream;
   readonly #sent: Waiter[][] = [];
   readonly #clusterId: bigint;
+  readonly #writer = new ProtoWriter();
   #queue: Waiter[] = [];
 
   constructor(
@@ -102,7 +104,9 @@ export class BareTso {
 
   #flush(): void {
     this.#sent.push(this.#queue);
-    this.#stream.send(encodeTsoRequest({ clusterId: this.#clusterId, callerId: "" }, this.#queue.length));
+    this.#stream.send(
+      encodeTsoRequest({ clusterId: this.#clusterId, callerId: "" }, this.#queue.length, this.#writer),
+    );
     this.#queue = [];
   }
 

@@ -3,6 +3,7 @@
 import { TikvError } from "../errors.ts";
 import { EMPTY, IS_ALLOCATION_CHEAP } from "./concat.ts";
 import { markUntransferable } from "./ownership.ts";
+import { pooledCopy } from "./pool.ts";
 
 /**
  * A bounds-checked protobuf wire format reader.
@@ -110,6 +111,11 @@ export class ProtoReader {
     const length = this.#readLength();
     if (length === 0) return EMPTY;
     return this.#copy(this.#consume(length, "a bytes field"), length);
+  }
+
+  /** Like {@linkcode ProtoReader.copyBytes}, for a field that is not returned to users; see `pool.ts`. */
+  pooledBytes(): Uint8Array {
+    return IS_ALLOCATION_CHEAP ? this.copyBytes() : pooledCopy(EMPTY, this.bytes());
   }
 
   /** Starts a new block for the {@linkcode ProtoReader.sharedBytes} calls of the current message. */

@@ -90,14 +90,16 @@ function openNativeStream(conn: PdConnection, route: TsoRoute, handlers: TsoHand
     onClose: (status) =>
       handlers.onClose(status.code === GRPC.OK ? undefined : errorOfStatus(status, path, address)),
   }, { deadline: Deadline.never(conn.environment.clock), metadata });
+  // Shared, because an array buffer would cost more than the rest of a request.
+  const writer = new ProtoWriter(WRITER_BYTES);
   return {
     // Only a few small messages are in flight, so no flow control is needed.
     request: (count) => {
       const { header } = conn;
       grpcStream.send(
         service === undefined
-          ? encodeTsoRequest(header, count)
-          : encodeServiceTsoRequest({ clusterId: header.clusterId, ...service, address, count }),
+          ? encodeTsoRequest(header, count, writer)
+          : encodeServiceTsoRequest({ clusterId: header.clusterId, ...service, address, count }, writer),
       );
     },
     end: () => grpcStream.end(),
@@ -210,8 +212,11 @@ export interface DecodedTso {
   readonly suffixBits: number;
 }
 
-export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
-  const writer = new ProtoWriter(64);
+export function encodeTsoRequest(
+  header: PdHeader,
+  count: number,
+  writer: ProtoWriter = new ProtoWriter(64),
+): Uint8Array {
   writer.tag(1, LENGTH_DELIMITED);
   const mark = writer.fork();
   if (header.clusterId !== 0n) writer.tag(1, VARINT).varint64(header.clusterId);
@@ -221,8 +226,10 @@ export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
   return writer.finish();
 }
 
-export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array {
-  const writer = new ProtoWriter(96);
+export function encodeServiceTsoRequest(
+  request: ServiceTsoRequest,
+  writer: ProtoWriter = new ProtoWriter(96),
+): Uint8Array {
   writer.tag(1, LENGTH_DELIMITED);
   const mark = writer.fork();
   writer.tag(1, VARINT).varint64(request.clusterId);
@@ -299,6 +306,8 @@ const LENGTH_DELIMITED = 2;
 const HEADER_TAG = 1 << 3 | LENGTH_DELIMITED;
 const COUNT_TAG = 2 << 3 | VARINT;
 const TIMESTAMP_TAG = 3 << 3 | LENGTH_DELIMITED;
+
+const WRITER_BYTES = 2_048;
 
 const PATH = "/pdpb.PD/Tso";
 const SERVICE_PATH = "/tsopb.TSO/Tso";
