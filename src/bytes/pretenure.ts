@@ -7,7 +7,8 @@
 // of rows. This can double the CPU time of a workload for the life of the process.
 //
 // Class instances, spread copies and `nonPretenuredArray()` are exempt. Use them where a per-call object
-// outlives an `await` and refers to results, or holds a closure of a transaction.
+// outlives an `await` and refers to results, or is part of a transaction: Deno's young generation starts so small
+// that everything in the first concurrent transactions survives.
 // `--v8-flags=--no-allocation-site-pretenuring` in Deno shows how much a workload is affected.
 
 /** An empty array that V8 never pretenures. */

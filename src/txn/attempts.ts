@@ -3,6 +3,7 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import type { Timers } from "../async/time/shared_timers.ts";
+import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import type { TikvError } from "../errors.ts";
 import { beginTransaction, type TransactionHost } from "./begin.ts";
 import { confirmLockValues } from "./contention/pre_locks.ts";
@@ -41,6 +42,7 @@ export class Attempts implements RetryOptions<Transaction> {
     const canRetry = number < this.maxAttempts;
     const prediction = this.#reservation?.next;
     const hooks = this.#reservation = new Reservation({
+      ...NO_PRETENURE,
       contention: host.contention,
       prediction,
       canRetry,

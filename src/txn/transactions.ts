@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Deadline } from "../async/time/deadline.ts";
+import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import type { CallOptions } from "../types.ts";
 import { Attempts, attemptSettings } from "./attempts.ts";
@@ -63,7 +64,7 @@ export class Transactions implements TransactionHost {
   run<T>(body: (txn: Transaction) => Promise<T> | T, options: TransactionOptions = NO_OPTIONS): Promise<T> {
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
     const settings = this.#settings.get(options);
-    const call = { timeoutMs: options.timeoutMs, signal: options.signal };
+    const call = { ...NO_PRETENURE, timeoutMs: options.timeoutMs, signal: options.signal };
     const gate = (deadline: Deadline): Promise<void> | undefined =>
       this.session.starts?.enter(deadline, settings.context?.priority);
     return runOperation(

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Deadline } from "../time/deadline.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { WaitQueue } from "./wait_queue.ts";
 
 /** A semaphore permit. Releasing it is idempotent. */
@@ -70,6 +71,6 @@ export class Semaphore {
       next.stop();
       next.resolve(this.#newPermit());
     };
-    return { release, [Symbol.dispose]: release };
+    return { ...NO_PRETENURE, release, [Symbol.dispose]: release };
   }
 }

@@ -7,6 +7,7 @@ import type { KeyError, PessimisticLockKeyResultType } from "../../../gen/kvrpcp
 import { EMPTY } from "../../bytes/concat.ts";
 import type { ProtoReader } from "../../bytes/reader.ts";
 import type { ProtoWriter } from "../../bytes/writer.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import type * as bodies from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
@@ -136,7 +137,7 @@ function readGet(reader: ProtoReader): bodies.GetResponse {
     const tag = reader.tag();
     if (tag === (3 << 3 | LENGTH_DELIMITED)) value = reader.copyBytes();
     else if (tag === (4 << 3 | VARINT)) notFound = reader.bool();
-    else if (tag === (6 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
+    else if (tag === (6 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.pooledBytes();
     else if (tag === (7 << 3 | VARINT)) commitTs = reader.varint64();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
@@ -155,7 +156,7 @@ function readBatchGet(reader: ProtoReader): bodies.BatchGetResponse {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (2 << 3 | LENGTH_DELIMITED)) pairs.push(readPair(reader, "pair"));
-    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.pooledBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (5 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
@@ -174,12 +175,12 @@ function readPrewrite(reader: ProtoReader): bodies.PrewriteResponse {
     const tag = reader.tag();
     if (tag === (3 << 3 | VARINT)) minCommitTs = reader.varint64();
     else if (tag === (4 << 3 | VARINT)) onePcCommitTs = reader.varint64();
-    else if (tag === (5 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
+    else if (tag === (5 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.pooledBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) errors.push(readKeyError(reader));
     else reader.skip(tag);
   }
-  return { regionError, errors, minCommitTs, onePcCommitTs, execDetailsV2Bytes };
+  return { ...NO_PRETENURE, regionError, errors, minCommitTs, onePcCommitTs, execDetailsV2Bytes };
 }
 
 /** Fields: region_error = 1, error = 2, commit_version = 3, exec_details_v2 = 4. */
@@ -191,7 +192,7 @@ function readCommit(reader: ProtoReader): bodies.CommitResponse {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === (3 << 3 | VARINT)) commitVersion = reader.varint64();
-    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.copyBytes();
+    else if (tag === (4 << 3 | LENGTH_DELIMITED)) execDetailsV2Bytes = reader.pooledBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) error = readKeyError(reader);
     else reader.skip(tag);
@@ -220,7 +221,7 @@ function readPessimisticLock(reader: ProtoReader): PessimisticLockResponse {
     else if (tag === (5 << 3 | LENGTH_DELIMITED)) response.values.push(reader.copyBytes());
     else if (tag === (6 << 3 | LENGTH_DELIMITED)) readPackedBools(reader, response.notFounds);
     else if (tag === (6 << 3 | VARINT)) response.notFounds.push(reader.bool());
-    else if (tag === (7 << 3 | LENGTH_DELIMITED)) response.execDetailsV2Bytes = reader.copyBytes();
+    else if (tag === (7 << 3 | LENGTH_DELIMITED)) response.execDetailsV2Bytes = reader.pooledBytes();
     else if (tag === (1 << 3 | LENGTH_DELIMITED)) response.regionError = readRegionError(reader);
     else if (tag === (2 << 3 | LENGTH_DELIMITED)) response.errors.push(readKeyError(reader));
     else if (tag === (3 << 3 | VARINT)) response.commitTs = reader.varint64();

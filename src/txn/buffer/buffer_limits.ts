@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { maxValueLength } from "../../plan/size_limits.ts";
 
 /** Size limits of a write buffer. All are unlimited by default, as in client-go. */
@@ -28,6 +29,7 @@ export interface WriteSizes {
 export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof BufferLimits, number>> {
   const { maxEntryBytes = Infinity, maxTotalBytes = Infinity, maxKeys = Infinity } = limits;
   return {
+    ...NO_PRETENURE,
     maxEntryBytes: checkLimit("maxEntryBytes", maxEntryBytes),
     maxTotalBytes: checkLimit("maxTotalBytes", maxTotalBytes),
     maxKeys: checkLimit("maxKeys", maxKeys),

@@ -2,6 +2,7 @@
 
 import { ChunkedInt32Array, KeyList } from "./arena.ts";
 import { toMapKey } from "../../bytes/key_table.ts";
+import { nonPretenuredArray } from "../../bytes/pretenure.ts";
 import { sortKeys } from "./key_sort.ts";
 
 /**
@@ -277,9 +278,9 @@ export type IndexPosition = number;
 class KeyOrder {
   readonly #keys: KeyList;
   readonly #table: KeyHashTable;
-  #chunks: Int32Array[] = [];
+  #chunks: Int32Array[] = nonPretenuredArray();
   // The used length of each chunk.
-  #sizes: number[] = [];
+  #sizes: number[] = nonPretenuredArray();
   #count = 0;
 
   constructor(keys: KeyList, table: KeyHashTable) {
@@ -383,9 +384,9 @@ class KeyOrder {
     else if (order === "descending") ids.reverse();
     // Chunks are numbered from 1.
     if (ids.length <= CHUNK_SLOTS) {
-      // A view of a small array would make V8 move it off the heap.
-      this.#chunks = [NO_IDS, ids];
-      this.#sizes = [0, ids.length];
+      // A view of a small array would make V8 move it off the heap, and it would pretenure retained literals.
+      this.#chunks = [NO_IDS, ids].slice();
+      this.#sizes = [0, ids.length].slice();
       return;
     }
     this.#chunks = [NO_IDS];

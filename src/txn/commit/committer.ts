@@ -38,6 +38,7 @@ import { CommitRole, type KeyError } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
 import { STALE } from "../../region/stale.ts";
 import type { CommitBody } from "../../rpc/commands/bodies.ts";
@@ -84,7 +85,7 @@ export async function commitTransaction(state: CommitState, operation: Operation
     await prewriteAll(state, operation);
     state.discardValues();
     if (options.stashedError !== undefined) throw options.stashedError;
-    if (state.triesOnePc) return { commitTs: state.onePcCommitTs as Timestamp, path: "1pc" };
+    if (state.triesOnePc) return { ...NO_PRETENURE, commitTs: state.onePcCommitTs as Timestamp, path: "1pc" };
     return await commitLocks(state, operation);
   } catch (error) {
     if (error === state.undeterminedError) throw error;

@@ -50,6 +50,7 @@ export async function prewriteAll(state: CommitState, operation: Operation): Pro
     if (isPromise(batches)) batches = await batches;
     if (!(batches instanceof LazyBatches)) state.batches = batches;
     await runShards(batches, (batch, shard) => prewriteBatch(state, batch, shard), {
+      ...NO_PRETENURE,
       operation: child,
       concurrency: state.options.txn.session.routing.concurrency,
     });
@@ -349,7 +350,11 @@ function sendPrewrite(
   const { session, writeContext: context } = state.options.txn;
   const { sender } = session.routing;
   const body = prewriteBody(state, batch, hasPrimary(state, batch));
-  const request = sender.request(COMMANDS.KvPrewrite, body, { context, isRetry: batch.isRetry });
+  const request = sender.request(COMMANDS.KvPrewrite, body, {
+    ...NO_PRETENURE,
+    context,
+    isRetry: batch.isRetry,
+  });
   return sender.send(batch.region, request, operation);
 }
 
@@ -459,6 +464,7 @@ function prewriteBody(state: CommitState, batch: PrewriteBatch, hasPrimary: bool
   const { mutations } = batch;
   const { usesAsyncCommit, triesOnePc } = state;
   return {
+    ...NO_PRETENURE,
     mutations: mutations.map(mutationBody),
     primaryLock: primary,
     startVersion: txn.startTs,

@@ -430,7 +430,7 @@ export class PessimisticLocks {
     for (let { recentTs } = options;; recentTs = undefined) {
       const ts = options.forUpdateTs ?? recentTs ?? await session.oracle.timestamp(operation);
       try {
-        const locked = await this.#send(otherTargets, { options, ts, waitUntil }, operation);
+        const locked = await this.#send(otherTargets, { ...NO_PRETENURE, options, ts, waitUntil }, operation);
         // An absent key was not locked, so it cannot be the primary.
         if (choosesPrimary && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
         return reused.length === 0 ? locked : reused.concat(locked);
@@ -530,7 +530,7 @@ export class PessimisticLocks {
     this.#hasSharedLock ||= isShared;
     // Record all locks first, because `onHeld` can throw.
     for (const { target, exists, forUpdateTs } of locks) {
-      this.#held.set(target.key, { exists, isShared, forUpdateTs });
+      this.#held.set(target.key, { ...NO_PRETENURE, exists, isShared, forUpdateTs });
     }
     for (const { target: { key } } of locks) this.#onHeld(key, this.#held.get(key) as HeldLock);
   }

@@ -152,7 +152,7 @@ function sendBatches(call: LockCall, batches: LockBatch[], operation: Operation)
     isBlocked = true;
     call.options.onBlocked?.(key);
   });
-  const run = { operation, concurrency: call.txn.session.routing.concurrency };
+  const run = { ...NO_PRETENURE, operation, concurrency: call.txn.session.routing.concurrency };
   const primaryIndex = batches.length === 1
     ? -1
     : batches.findIndex((batch) => batch.targets.some(({ key }) => equalBytes(key, call.primary)));
@@ -389,7 +389,9 @@ function waitMsOf(
 function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): PessimisticLockBody {
   const { txn, forUpdateTs, options } = call;
   return {
+    ...NO_PRETENURE,
     mutations: targets.map(({ key, shouldNotExist }) => ({
+      ...NO_PRETENURE,
       op: options.isShared ? Op.SharedPessimisticLock : Op.PessimisticLock,
       key,
       assertion: shouldNotExist ? Assertion.NotExist : Assertion.None,

@@ -28,7 +28,7 @@ export async function getFromStore(
   try {
     for (;;) {
       const isLockRetry = resolver !== undefined;
-      const attempt = { isFirst: !isLockRetry, resolved, keys: 1, isLockRetry };
+      const attempt = { ...NO_PRETENURE, isFirst: !isLockRetry, resolved, keys: 1, isLockRetry };
       const request = routing.sender.request(COMMANDS.KvGet, body, snapshot.requestOptions(attempt));
       const response = await snapshot.record(
         request,

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { describeType } from "../../bytes/utf8.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { MAX_PAGE_LIMIT, SCAN_OPTIONS_SCHEMA, type ScanDefaults } from "../../plan/scan_options.ts";
@@ -171,6 +172,7 @@ export function txnSnapshotSettings(
   { details, waitsForTso }: Partial<Pick<SnapshotSettings, "details" | "waitsForTso">> = {},
 ): SnapshotSettings {
   return {
+    ...NO_PRETENURE,
     context: context && pickContextOptions(context),
     routes,
     firstAttemptTimeoutMs: undefined,

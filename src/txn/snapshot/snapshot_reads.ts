@@ -9,6 +9,7 @@ import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import type { ScanContext } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
@@ -69,7 +70,7 @@ export class SnapshotReads extends SnapshotContext {
     try {
       const pendingPrepare = this.prepare(operation);
       if (pendingPrepare !== undefined) await pendingPrepare;
-      const result = await getFromStore(this, key, { operation, needsCommitTs });
+      const result = await getFromStore(this, key, { ...NO_PRETENURE, operation, needsCommitTs });
       const pendingCheck = safePoint.check(this.ts, operation);
       if (pendingCheck !== undefined) await pendingCheck;
       this.cache?.set(key, result);

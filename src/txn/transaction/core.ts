@@ -14,6 +14,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { TikvError } from "../../errors.ts";
 import { observeCall, runOperation, spanFor } from "../../observe/lifecycle.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
@@ -164,7 +165,11 @@ export class TransactionCore implements CommitContext {
     const { signal, timeoutMs } = this.#defaults;
     const { signal: txnSignal } = this.#abortController ??= new Canceler();
     const otherSignal = anySignal(signal, this.reads.statement?.signal);
-    return { timeoutMs, signal: otherSignal === undefined ? txnSignal : anySignal(otherSignal, txnSignal) };
+    return {
+      ...NO_PRETENURE,
+      timeoutMs,
+      signal: otherSignal === undefined ? txnSignal : anySignal(otherSignal, txnSignal),
+    };
   }
 
   /** Tracks an async call. Commit is rejected while it is in flight. */

@@ -6,6 +6,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { needsLock } from "../pessimistic/pessimistic.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
@@ -90,7 +91,7 @@ async function lockPessimistic(
     }
     // Check the buffer limits before acquiring the lock.
     if (!onlyIfExists) buffer.updateFlags(key, []);
-    targets.push({ key, shouldNotExist: isInsert(data, key) });
+    targets.push({ ...NO_PRETENURE, key, shouldNotExist: isInsert(data, key) });
   }
   const values = resultKind === "values" || onlyIfExists;
   // Missing keys stay unlocked, so fetch the statement's read timestamp first. If such a key is inserted

@@ -3,6 +3,7 @@
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import { redactKey } from "../../bytes/redact.ts";
+import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { formatOwner, type ResolvingLock } from "../locks/lock.ts";
 
 /** Accepts reads, writes and locks, until commit or rollback. */
@@ -77,15 +78,15 @@ export const TRANSACTION_TRANSITIONS = {
 } as const satisfies Readonly<Record<TransactionStateName, readonly TransactionStateName[]>>;
 
 export function active(): ActiveState {
-  return { name: "active" };
+  return ACTIVE;
 }
 
 export function committing(): CommittingState {
-  return { name: "committing" };
+  return COMMITTING;
 }
 
 export function committed(commitTs: Timestamp | undefined): CommittedState {
-  return { name: "committed", commitTs };
+  return { ...NO_PRETENURE, name: "committed", commitTs };
 }
 
 export function undetermined(cause: unknown): UndeterminedState {
@@ -154,6 +155,9 @@ export function describeUnfinished({ startTs, lockWaits, calls, revealKeys }: Un
     ? "its callback had not finished"
     : `${calls.map((name) => `"${name}"`).join(", ")} had not finished`;
 }
+
+const ACTIVE: ActiveState = { name: "active" };
+const COMMITTING: CommittingState = { name: "committing" };
 
 const STATE_DESCRIPTIONS: Readonly<Record<TransactionStateName, string>> = {
   "active": "is active",

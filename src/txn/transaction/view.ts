@@ -2,7 +2,7 @@
 
 import { isPromise } from "../../async/runtime.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
-import { nonPretenuredArray } from "../../bytes/pretenure.ts";
+import { NO_PRETENURE, nonPretenuredArray } from "../../bytes/pretenure.ts";
 import { describeType, type KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
@@ -450,6 +450,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
       throw new TypeError('Cannot use "waitMs" with "skipLocked": locked keys are not waited for');
     }
     const request: LockRequest = {
+      ...NO_PRETENURE,
       keys,
       resultKind,
       isShared,
