@@ -16,7 +16,7 @@ import { checkSignal, checkTimeout } from "../config/checks.ts";
 import type { Settings } from "../config/settings.ts";
 import { type ErrorKind, kindOf, TikvError, withContext } from "../errors.ts";
 import type { CallOptions } from "../types.ts";
-import { TRACING_CHANNELS } from "./channels.ts";
+import { type ChannelMessage, TRACING_CHANNELS, type TracingChannel } from "./channels.ts";
 import { noopObserver } from "./events.ts";
 
 /** The client state that every public call needs. */
@@ -342,11 +342,18 @@ export function spanFor(
 ): SpanWrapper | undefined {
   const { tracer, keyspace } = settings;
   const channel = name === "transaction" ? TRACING_CHANNELS.transaction : TRACING_CHANNELS.command;
-  if (!channel.isActive) return tracer === undefined ? undefined : createSpanWrapper(tracer, name, keyspace);
-  const message = { operation: name, keyspace };
-  if (tracer === undefined) return (work) => channel.run(message, work);
-  const runInSpan = createSpanWrapper(tracer, name, keyspace);
-  return (work) => channel.run(message, () => runInSpan(work));
+  const runInSpan = tracer === undefined ? undefined : createSpanWrapper(tracer, name, keyspace);
+  return channel.isActive
+    ? createChannelWrapper(channel, { operation: name, keyspace }, runInSpan)
+    : runInSpan;
+}
+
+function createChannelWrapper(
+  channel: TracingChannel,
+  message: ChannelMessage,
+  runInSpan: SpanWrapper | undefined,
+): SpanWrapper {
+  return (work) => channel.run(message, runInSpan === undefined ? work : () => runInSpan(work));
 }
 
 /** Returns a wrapper that runs work in the root span of a call. */

@@ -212,11 +212,13 @@ function sendWithPermit<I, O>(
     permit.release();
     throw error;
   }
-  if (!permit.isInChannel) {
-    // A guard has failed it, or it waits for an interceptor, a check or an identical request.
-    response.then(() => permit.release(), () => permit.release());
-  }
+  // A guard has failed it, or it waits for an interceptor, a check or an identical request.
+  if (!permit.isInChannel) releaseAfter(permit, response);
   return response;
+}
+
+function releaseAfter(permit: Permit, response: Promise<unknown>): void {
+  response.then(() => permit.release(), () => permit.release());
 }
 
 function send<I, O>(
@@ -273,7 +275,7 @@ function send<I, O>(
     times: operation.times,
     records: request.records,
     permit,
-    onSent: span === undefined ? undefined : () => span.addEvent("sent"),
+    onSent: span?.addEvent.bind(span, "sent"),
   });
   if (lateHandler === undefined) return response;
   return raceDeadline(response, {
@@ -359,7 +361,7 @@ interface ContextInput {
 function encodeContext(options: SenderOptions, input: ContextInput): Uint8Array {
   const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs } = input;
   const bucketsVersion = region.buckets?.version;
-  const cached = region.recent?.contexts.find(({ store }) => store === peer.store);
+  const cached = cachedContextOf(region, peer);
   const isCacheable = !isRetry && busyThresholdMs === 0 && fields === undefined;
   if (
     isCacheable && cached !== undefined && cached.kind === kind && cached.maxExecutionMs === maxExecutionMs &&
@@ -398,6 +400,12 @@ function encodeContext(options: SenderOptions, input: ContextInput): Uint8Array 
     options.regions.keepContext(region, context);
   }
   return encoded;
+}
+
+function cachedContextOf({ recent }: Region, { store }: RegionPeer): PeerContext | undefined {
+  if (recent === undefined) return undefined;
+  for (const context of recent.contexts) if (context.store === store) return context;
+  return undefined;
 }
 
 function attemptTimeoutMs(

@@ -105,11 +105,14 @@ export class BurstLimiter {
   /** Returns a promise only if the caller must wait. */
   enter(): Promise<void> | undefined {
     if (this.#clock.turn === undefined) return undefined;
-    if (this.#burstSize++ === 0) microtask(() => this.#burstSize = 0);
+    if (this.#burstSize++ === 0) microtask(this.#endBurst);
     if (this.#burstSize <= MAX_BURST && this.#waiters.length === 0) return undefined;
     if (this.#waiters.length === 0) this.#clock.turn(this.#admit);
-    return new Promise((resolve) => this.#waiters.push(resolve));
+    return new Promise(this.#enqueue);
   }
+
+  readonly #enqueue = (resolve: () => void): void => void this.#waiters.push(resolve);
+  readonly #endBurst = (): void => void (this.#burstSize = 0);
 
   readonly #admit = (): void => {
     for (const resolve of this.#waiters.splice(0, MAX_ADMITTED_PER_TICK)) resolve();

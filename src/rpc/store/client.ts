@@ -97,6 +97,13 @@ export interface StoreCallOptions extends RequestTrace {
   readonly permit?: Permit | undefined;
 }
 
+interface StoreCall<I, O> {
+  readonly store: StoreRef;
+  readonly command: Descriptor<I, O>;
+  readonly request: StoreRequest<I>;
+  readonly options: StoreCallOptions;
+}
+
 /** Sends commands to store addresses. Region routing and retries belong to `region/`. */
 export class StoreClient {
   readonly #deps: ChannelDeps;
@@ -156,16 +163,7 @@ export class StoreClient {
   ): Promise<O> {
     const collapseKey = command.quirks.collapseKey?.(request.plain);
     if (collapseKey !== undefined && options.regionId !== undefined && !this.#isClosed) {
-      const key = [command.name, store.address, options.forwardedHost, options.regionId, collapseKey].join(
-        " ",
-      );
-      const call = (callOptions: StoreCallOptions): Promise<O> =>
-        this.#callOnce(store, command, request, callOptions);
-      return this.#collapse(key, {
-        action: `call ${command.name} at ${store.address}`,
-        options,
-        call,
-      });
+      return this.#collapse(collapseKey, { store, command, request, options });
     }
     return this.#callOnce(store, command, request, options);
   }
@@ -235,10 +233,7 @@ export class StoreClient {
     if (time !== undefined) {
       const ts = command.timestamp?.(request.plain) ?? 0n;
       if (ts > time.last) {
-        this.#deps.observer?.({ type: "timestamp-check", operation: options.operation });
-        const timestampCheck = { name: command.name, ts, address: store.address };
-        return assertNotFutureTs(time, timestampCheck, options.deadline)
-          .then(() => this.#send(store, command, request, options));
+        return this.#sendAfterTimestampCheck({ time, ts }, { store, command, request, options });
       }
     }
     const outgoing: ChannelRequest = {
@@ -261,6 +256,15 @@ export class StoreClient {
     return channel.send(outgoing) as Promise<O>;
   }
 
+  #sendAfterTimestampCheck<I, O>(
+    { time, ts }: { readonly time: ClusterTime; readonly ts: bigint },
+    { store, command, request, options }: StoreCall<I, O>,
+  ): Promise<O> {
+    this.#deps.observer?.({ type: "timestamp-check", operation: options.operation });
+    return assertNotFutureTs(time, { name: command.name, ts, address: store.address }, options.deadline)
+      .then(() => this.#send(store, command, request, options));
+  }
+
   async #sendAfterTtlCheck(address: string, request: ChannelRequest): Promise<unknown> {
     await this.#ttlChecks.assertEnabled(address, request);
     return await this.#getChannel(address).send({ ...request, now: undefined });
@@ -270,20 +274,16 @@ export class StoreClient {
    * Shares one RPC among concurrent identical requests, such as ResolveLock for the same transaction and
    * region.
    */
-  #collapse<O>(
-    key: string,
-    { action, options, call }: {
-      readonly action: string;
-      readonly options: StoreCallOptions;
-      readonly call: (options: StoreCallOptions) => Promise<O>;
-    },
-  ): Promise<O> {
+  #collapse<I, O>(collapseKey: string, { store, command, request, options }: StoreCall<I, O>): Promise<O> {
+    const key = [command.name, store.address, options.forwardedHost, options.regionId, collapseKey].join(" ");
     return this.#collapsedCalls.run(key, {
       deadline: options.deadline,
-      action,
+      action: `call ${command.name} at ${store.address}`,
       // The shared RPC is cancelled only when its last waiter cancels.
-      run: (signal) =>
-        call({ ...options, deadline: Deadline.after(this.#deps.clock, COLLAPSED_TIMEOUT_MS, signal) }),
+      run: (signal) => {
+        const deadline = Deadline.after(this.#deps.clock, COLLAPSED_TIMEOUT_MS, signal);
+        return this.#callOnce(store, command, request, { ...options, deadline });
+      },
     }) as Promise<O>;
   }
 
