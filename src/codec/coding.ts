@@ -135,6 +135,12 @@ export class EntryCodec<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return pooled ?? pooledCopy(this.prefix, this.#encodeRelativeKey(key));
   }
 
+  /** Encodes without a copy if possible, for a consumer that copies synchronously. */
+  borrowKey(key: KeyIn<K>): Uint8Array {
+    const isEncoded = this.#hasByteKeys && this.prefix.length === 0 && typeof key !== "string";
+    return isEncoded ? this.#encodeRelativeKey(key) : this.encodeKeyPooled(key);
+  }
+
   decodeKey(encoded: Uint8Array): KeyOut<K> {
     return this.#decodeRelativeKey(unshareEmpty(this.stripPrefix(encoded)));
   }

@@ -149,7 +149,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   put(key: KeyIn<K>, value: ValueIn<V>, options?: undefined): void {
     // In untyped code, a raw option such as `ttlSeconds` would otherwise be silently ignored.
     if (options !== undefined) throw optionsError(options);
-    putKey(this.#core, this.#encodeKeyPooled(key), this.#codec.borrowValue(value));
+    putKey(this.#core, this.#borrowKey(key), this.#codec.borrowValue(value));
     this.#guardVersion(key);
   }
 
@@ -160,7 +160,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   delete(key: KeyIn<K>): void {
-    deleteKey(this.#core, this.#encodeKeyPooled(key));
+    deleteKey(this.#core, this.#borrowKey(key));
     this.#guardVersion(key);
   }
 
@@ -502,7 +502,12 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return assertKeySize(this.#core.txn.session.settings, this.#codec.encodeKey(key));
   }
 
-  /** Encodes into a short-lived buffer, for keys that the write buffer or a lock call copies. */
+  /** For keys that the write buffer copies. */
+  #borrowKey(key: KeyIn<K>): Uint8Array {
+    return assertKeySize(this.#core.txn.session.settings, this.#codec.borrowKey(key), "txn");
+  }
+
+  /** Encodes into a short-lived buffer, for keys that a lock call copies. */
   #encodeKeyPooled(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#codec.encodeKeyPooled(key), "txn");
   }
