@@ -10,12 +10,12 @@ import { startServer } from "../../bench/harness/process.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 
 const BUDGETS = {
-  "txn1-1pc": { bytes: 31_500, promises: 45 },
-  "txn1-pessimistic": { bytes: 63_000, promises: 85 },
-  "txn2-update": { bytes: 52_000, promises: 81 },
+  "txn1-1pc": { bytes: 29_500, promises: 42 },
+  "txn1-pessimistic": { bytes: 58_500, promises: 75 },
+  "txn2-update": { bytes: 49_500, promises: 75 },
 };
 
-/** Only batches of requests set timers. One timer for each transaction exceeds this. */
+/** Transactions share their timers. One timer for each transaction exceeds this. */
 const MAX_TIMERS = 1;
 
 for (const [operation, budget] of Object.entries(BUDGETS)) {
