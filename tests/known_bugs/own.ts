@@ -304,7 +304,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/simulation/everything_test.ts",
-      seed: 12,
+      seed: 8,
       failure: "was reported as committed at",
     },
   },
