@@ -34,13 +34,13 @@ function* noHarm({ scene, on, off }: Comparison): Iterable<string> {
 
 function* rejections({ scene, on, off }: Comparison): Iterable<string> {
   // No scene reaches the memory limit. A write is rejected at once if the store's queue exceeds its whole timeout,
-  // which takes calls with a longer one or a client without admission control.
-  const longestMs = Math.max(...scene.loads.map(({ timeoutMs }) => timeoutMs));
-  const mayBeHopeless = ({ workload, timeoutMs }: Load): boolean =>
-    !READS.includes(workload) && (timeoutMs < longestMs || scene.clients.includes(false));
+  // so the last such call before it must also fail when off.
+  const isHopeless = ({ load, store, startedAt }: Call): boolean =>
+    !READS.includes(load.workload) &&
+    off.calls.findLast((call) => call.load === load && call.store === store && call.startedAt <= startedAt)
+        ?.outcome !== "ok";
   const early = on.calls.filter((call) =>
-    call.outcome === "overloaded" && latencyOf(call) < call.load.timeoutMs / 2 - 1 &&
-    !mayBeHopeless(call.load)
+    call.outcome === "overloaded" && latencyOf(call) < call.load.timeoutMs / 2 - 1 && !isHopeless(call)
   );
   if (early.length > 0) yield `${early.length} calls are rejected with more than half of their timeout left`;
   const failed = on.calls.filter(({ load, outcome }) => load.role === "main" && outcome !== "ok");

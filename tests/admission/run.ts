@@ -54,7 +54,8 @@ class Stage {
     this.#origin = this.clock.now();
     const probes = Array.from({ length: 5 }, async (_, index) => {
       await this.#sleepUntil(scene.from + (scene.to - scene.from) * (index + 1) / 5);
-      return await clients[0]?.isHealthy() === true;
+      // The default timeout is too short for the most distant clusters, whatever their load.
+      return await clients[0]?.isHealthy({ timeoutMs: 5_000 }) === true;
     });
     await Promise.all([
       scene.disturbance && this.#disturb(cluster, scene.disturbance),

@@ -85,6 +85,11 @@ export class Estimator {
     return ++flow.sent;
   }
 
+  /** Records any response, even an error of the store. */
+  onResponse(now: number): void {
+    this.respondedAt = now;
+  }
+
   /** Ends a request whose latency says nothing about the queue. */
   onUnserved({ flow }: Sample): void {
     this.#end(flow, 0);

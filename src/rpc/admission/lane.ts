@@ -115,16 +115,24 @@ export class Lane implements Outlet<WaitingRequest> {
 
   /** The time that a transaction should have left when it sends its first request. */
   get transactionMs(): number {
-    const { inFlight, rate } = this.estimator;
-    return this.window.state === "limited" ? inFlight / rate * (this.#roundTrips + WRITE_MARGIN) : 0;
+    return this.#expectedMs * this.#roundTrips * WRITE_MARGIN;
+  }
+
+  /**
+   * The latency to expect for a request that waits now; 0 unless the window is limited. A rejection cannot be
+   * undone, so this is the lower of the prediction and the measurement, either of which can be outdated.
+   */
+  get #expectedMs(): number {
+    const { inFlight, rate, latencyMs } = this.estimator;
+    return this.window.state === "limited" ? Math.min(inFlight / rate, latencyMs) : 0;
   }
 
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
     const { window, window: { state }, queue } = this;
-    const { command, operation, attemptTimeoutMs, priority } = request;
+    const { operation, attemptTimeoutMs, priority } = request;
     const timeoutMs = this.#timeoutPerRoundTripMs(request);
-    const share = rankOf(priority) === RANKS.high ? HIGH_SHARE : command.isWrite ? WRITE_SHARE : 1;
+    const share = rankOf(priority) === RANKS.high ? HIGH_SHARE : 1;
     window.onRequest(Math.min(timeoutMs, attemptTimeoutMs) * share, queue.length, now);
     if (state !== window.state && state !== "rising" && window.state === "open") queue.report(now);
     const hasRoom = queue.length === 0 && window.nextSendAt(now, timeoutMs) <= now;
@@ -143,7 +151,7 @@ export class Lane implements Outlet<WaitingRequest> {
       if (!work.isStarted) work.addWaiting(waiter);
       this.queue.add(waiter, now, (error) => {
         timer?.cancel();
-        this.window.onWaited(this.#deps.clock.now());
+        this.window.onWaited(this.#deps.clock.now(), { isRejected: error?.kind === "overloaded" });
         resolve(error ?? waiter.permit as Permit);
       });
     });
@@ -153,9 +161,17 @@ export class Lane implements Outlet<WaitingRequest> {
     const now = this.#deps.clock.now();
     if (canWaitForLock(permit.command)) this.#lockRequests--;
     if (isError) this.#onError(permit, outcome, now);
-    else this.window.onResponse(permit, now);
-    if (isError || !isServed(permit.command, outcome)) this.estimator.onUnserved(permit);
-    else if (this.estimator.onServed(permit, now)) this.window.onInterval(permit, this.queue.length, now);
+    else {
+      this.estimator.onResponse(now);
+      this.window.onResponse(permit, now);
+    }
+    if (isError || !isServed(permit.command, outcome)) {
+      this.estimator.onUnserved(permit);
+      // A retry is not another of the round trips that the transaction needs.
+      if (permit.work !== undefined) permit.work.sentAt = Infinity;
+    } else if (this.estimator.onServed(permit, now)) {
+      this.window.onInterval(permit, this.queue.length + this.#deps.waitingStarts(this), now);
+    }
     if (this.queue.length > 0) this.queue.dispatch(now);
   }
 
@@ -164,8 +180,9 @@ export class Lane implements Outlet<WaitingRequest> {
     return state === "open" ? undefined : state === "silent" ? 1 : size;
   }
 
-  nextPassAt({ request }: WaitingRequest, waitingSince: number): number {
-    const at = this.window.nextSendAt(waitingSince, this.#timeoutPerRoundTripMs(request));
+  nextPassAt({ request, queuedAt, expiresAt }: WaitingRequest, waitingSince: number): number {
+    const timeLeftMs = Math.min(this.#timeoutPerRoundTripMs(request), expiresAt - queuedAt);
+    const at = this.window.nextSendAt(waitingSince, timeLeftMs);
     // The holder of the lock may be in the queue.
     const mayBeBlocked = at === Infinity && 2 * this.#lockRequests > this.estimator.inFlight;
     return mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : at;
@@ -178,11 +195,8 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   neededMs({ request: { command, operation }, isStarted, startedAt, expiresAt }: WaitingRequest): number {
-    if (this.window.state !== "limited") return 0;
-    const latencyMs = this.estimator.inFlight / this.estimator.rate;
-    if (command.isWrite && Math.min(latencyMs, this.estimator.latencyMs) > expiresAt - startedAt) {
-      return Infinity;
-    }
+    const latencyMs = this.#expectedMs;
+    if (command.isWrite && latencyMs > expiresAt - startedAt) return Infinity;
     if (operation.work.isTransaction && !isStarted) return this.transactionMs;
     return latencyMs * (command.isWrite ? WRITE_MARGIN : 1);
   }
@@ -217,8 +231,8 @@ export class Lane implements Outlet<WaitingRequest> {
     if (work?.deadline !== undefined && (work.roundTrips === 0 || this.estimator.respondedAt > work.sentAt)) {
       const excess = ++work.roundTrips - this.#roundTrips;
       this.#roundTrips += excess * (excess > 0 ? ROUND_TRIPS_RISE : ROUND_TRIPS_DECAY);
-      work.sentAt = now;
     }
+    if (work !== undefined) work.sentAt = now;
     if (canWaitForLock(request.command)) {
       this.#lockRequests++;
       if (work !== undefined) work.hasLocks = true;
@@ -259,11 +273,10 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
   return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
 }
 
-/** The part of its time that a write, or a request of high priority, allows the store's queue to take. */
-const WRITE_SHARE = 0.8;
+/** The part of its time that a request of high priority allows the store's queue to take. */
 const HIGH_SHARE = 0.5;
 /** A write is sent only with this many times the expected latency left. */
-const WRITE_MARGIN = 2;
+const WRITE_MARGIN = 1.5;
 /** The weights of a transaction with more, or fewer, round trips than the estimate. */
 const ROUND_TRIPS_RISE = 1 / 4;
 const ROUND_TRIPS_DECAY = 1 / 256;

@@ -13,6 +13,7 @@ import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts"
 import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf, Observer } from "../../observe/events.ts";
+import { HIGH_PRIORITY } from "../commands/context.ts";
 
 export interface QueueDeps {
   readonly clock: Clock;
@@ -41,7 +42,7 @@ export const RANKS = { endsLocks: 0, high: 1, normal: 2, low: 3 } as const;
 
 /** Returns the rank of a `CommandPri` of TiKV's request context. */
 export function rankOf(priority: number | undefined): number {
-  return priority === 2 ? RANKS.high : priority === 1 ? RANKS.low : RANKS.normal;
+  return priority === HIGH_PRIORITY ? RANKS.high : priority === 1 ? RANKS.low : RANKS.normal;
 }
 
 export interface WaiterOptions {

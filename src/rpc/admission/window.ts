@@ -39,6 +39,8 @@ export class Window {
   #baseMs = 0;
   #trial: Trial | undefined;
   #cutAt = 0;
+  /** In `limited`, whether a request has been rejected or has timed out, which confirms the overload. */
+  #isConfirmed = false;
   /** The intervals in a row in which a queue may have taken more than half of the budget. */
   #slowIntervals = 0;
   /** In `silent`, whether this client's own requests are the likely cause. */
@@ -55,16 +57,21 @@ export class Window {
   /**
    * Returns when the next request may be sent, unless a response makes room earlier.
    * @param waitingSince since when requests have been waiting without interruption
-   * @param timeoutMs the timeout of the request's call, per round trip
+   * @param timeLeftMs the time that the request's call has for this round trip
    */
-  nextSendAt(waitingSince: number, timeoutMs: number): number {
-    const { inFlight } = this.#estimator;
+  nextSendAt(waitingSince: number, timeLeftMs: number): number {
+    const { inFlight, lowestMs } = this.#estimator;
     if (this.state === "silent") return this.#sentAt + this.budgetMs / PROBES_PER_BUDGET;
     if (this.state !== "open") return inFlight < this.size ? -Infinity : Infinity;
-    const size = Math.max(this.size, MIN_OPEN_SIZE, this.budgetMs * ASSUMED_RATE);
+    // A burst waits for the first responses, which costs a round trip. The longer that is, the more is risked.
+    const roundTripMs = lowestMs === Infinity ? 0 : lowestMs;
+    const burstSize = Math.min(roundTripMs * USUAL_RATE, this.budgetMs * LOWEST_RATE);
+    const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize);
     if (inFlight < size) return -Infinity;
-    return Math.max(waitingSince, this.#openedAt) +
-      Math.ceil(Math.log2((inFlight + 1) / size)) * timeoutMs * DOUBLING_TIME;
+    const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * DOUBLING_TIME;
+    // A wait that ends before the first response can arrive protects nothing.
+    if (waitMs < roundTripMs) return -Infinity;
+    return Math.max(waitingSince, this.#openedAt) + waitMs;
   }
 
   /** Like `nextSendAt()`, for a window that is full of requests that may be waiting for a lock. */
@@ -89,7 +96,8 @@ export class Window {
   }
 
   /** Records that a request has left the client's queue, whether or not it was sent. */
-  onWaited(now: number): void {
+  onWaited(now: number, { isRejected }: { readonly isRejected: boolean }): void {
+    this.#isConfirmed ||= isRejected;
     this.#waitedAt = now;
   }
 
@@ -99,9 +107,8 @@ export class Window {
 
   /** Records any response, even an error of the store. */
   onResponse({ inFlightAtSend }: Sample, now: number): void {
-    this.#estimator.respondedAt = now;
     if (this.state === "silent") {
-      if (this.#isOwnSilence) this.#limit(now);
+      if (this.#isOwnSilence) this.#limit(now, { isConfirmed: true });
       else this.#open(now);
       this.#silenceEndedAt = now;
     } else if (this.state === "open") this.size = Math.max(this.size, inFlightAtSend * this.#gain);
@@ -114,7 +121,9 @@ export class Window {
     const isSilent = respondedAt < sentAt && now - sentAt >= this.budgetMs / 2 && !mayHaveWaitedForLock;
     if (inFlight < MIN_OVERLOAD_REQUESTS) return isSilent;
     if (isSilent) this.#silence(sentAt, now);
-    else if (this.#isStrained && this.state !== "silent" && this.state !== "limited") this.#limit(now);
+    else if (this.#isStrained && this.state !== "silent" && this.state !== "limited") {
+      this.#limit(now, { isConfirmed: true });
+    }
     return isSilent;
   }
 
@@ -126,11 +135,14 @@ export class Window {
     }
     this.#lowestBudgetMs = Infinity;
     if (this.state === "open") this.#waitedAt = now;
-    this.#slowIntervals = latencyMs > this.budgetMs / 2 ? this.#slowIntervals + 1 : 0;
+    this.#slowIntervals = this.#mayHaveQueue && latencyMs > this.budgetMs / 2 ? this.#slowIntervals + 1 : 0;
     // Halfway to the budget, on a logarithmic scale.
     const halfwayMs = Math.sqrt(latencyMs * this.budgetMs);
     this.#gain = Math.max(2, halfwayMs / latencyMs);
-    if (this.state === "limited") this.#adapt(waiting, now);
+    // An early estimate of the rate can be too low. If the demand fits after all, a smaller window would only
+    // leave the store to other clients.
+    const fits = this.#estimator.inFlight + waiting < rate * this.budgetMs * CUT;
+    if (this.state === "limited" && (this.#isConfirmed || !fits)) this.#adapt(waiting, now);
     else if (isRising) {
       this.state = "rising";
       this.size = rate * halfwayMs + Math.sqrt(rate * halfwayMs);
@@ -139,6 +151,11 @@ export class Window {
       if (this.state !== "open") this.#open(now);
       this.size = Math.max(inFlightAtSend * this.#gain, this.size / 2);
     }
+  }
+
+  /** Whether a cut could lower the latency. A smaller excess can be jitter. */
+  get #mayHaveQueue(): boolean {
+    return this.#estimator.latencyMs * CUT > this.#estimator.lowestMs;
   }
 
   /** A pause of the store makes only one interval slow. */
@@ -163,14 +180,16 @@ export class Window {
 
   #limitIfLate(waiting: number, now: number): void {
     const { inFlight, rate } = this.#estimator;
-    if (inFlight + waiting > rate * this.budgetMs) this.#limit(now);
+    const isLate = inFlight + waiting > Math.max(rate * this.budgetMs, MIN_OVERLOAD_REQUESTS);
+    if (isLate && this.#mayHaveQueue) this.#limit(now, { isConfirmed: false });
   }
 
-  #limit(now: number): void {
+  #limit(now: number, { isConfirmed }: { readonly isConfirmed: boolean }): void {
     const { rate, lowestMs, floorMs } = this.#estimator;
     // A store that has only responded with errors has no rate to derive a limit from.
     if (rate === 0) return this.#open(now);
     this.state = "limited";
+    this.#isConfirmed = isConfirmed;
     this.#baseMs = floorMs;
     this.size = Math.max(1, rate * this.#targetMs);
     this.#trial = { size: this.size, rate, latencyMs: lowestMs, failures: 0, cuts: 1 };
@@ -200,7 +219,10 @@ export class Window {
     if (waiting > 0) this.#grow();
   }
 
-  /** Doubles per round trip to just below the target, and then adds a square root per round trip, which evens out the shares. */
+  /**
+   * Doubles per round trip to just below the target, and then adds a square root per round trip, which evens out
+   * the shares.
+   */
   #grow(): void {
     const { latencyMs, pendingMs, rate, intervalMs } = this.#estimator;
     const hasQueue = latencyMs > this.#baseMs * (1 + NOISE);
@@ -234,7 +256,8 @@ export class Window {
 
 const MIN_OPEN_SIZE = 32;
 /** Requests per millisecond. */
-const ASSUMED_RATE = 0.05;
+const USUAL_RATE = 4;
+const LOWEST_RATE = 0.05;
 const DOUBLING_TIME = 0.04;
 const TARGET = 0.2;
 const MAX_TARGET_MS = 400;

@@ -65,7 +65,8 @@ for (const roundTripMs of [1, 50, 300]) {
           ]);
           return (fixture.clock.now() - startedAt) / roundTripMs;
         };
-        assert.equal(await burstRoundTrips(200), 1);
+        // A store needs longer for a burst than a nearby client needs for the first response.
+        assert.equal(await burstRoundTrips(roundTripMs < 50 ? 32 : 200), 1);
         assert.deepEqual(events, []);
         assert.ok(await burstRoundTrips(4_000) <= 3);
         assert.equal(await burstRoundTrips(4_000), 1);
