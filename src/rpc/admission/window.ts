@@ -41,7 +41,7 @@ export class Window {
   #cutAt = 0;
   /** In `limited`, whether a request has been rejected or has timed out, which confirms the overload. */
   #isConfirmed = false;
-  /** The intervals in a row in which a queue may have taken more than half of the budget. */
+  /** The intervals in a row with a latency above half of the budget. */
   #slowIntervals = 0;
   /** In `silent`, whether this client's own requests are the likely cause. */
   #isOwnSilence = false;
@@ -120,8 +120,12 @@ export class Window {
     if (sequence < flow.served) return false;
     const isSilent = respondedAt < sentAt && now - sentAt >= this.budgetMs / 2 && !mayHaveWaitedForLock;
     if (inFlight < MIN_OVERLOAD_REQUESTS) return isSilent;
+    const hasUsedBudget = now - sentAt >= this.budgetMs * (1 - NOISE);
+    // A series of cuts that ended now would take a backlog of expired requests for the base.
+    if (hasUsedBudget) this.#trial = undefined;
     if (isSilent) this.#silence(sentAt, now);
-    else if (this.#isStrained && this.state !== "silent" && this.state !== "limited") {
+    else if (this.state === "silent" || this.state === "limited") return false;
+    else if (this.#isStrained && (hasUsedBudget || this.#mayHaveQueue)) {
       this.#limit(now, { isConfirmed: true });
     }
     return isSilent;
@@ -135,7 +139,7 @@ export class Window {
     }
     this.#lowestBudgetMs = Infinity;
     if (this.state === "open") this.#waitedAt = now;
-    this.#slowIntervals = this.#mayHaveQueue && latencyMs > this.budgetMs / 2 ? this.#slowIntervals + 1 : 0;
+    this.#slowIntervals = latencyMs > this.budgetMs / 2 ? this.#slowIntervals + 1 : 0;
     // Halfway to the budget, on a logarithmic scale.
     const halfwayMs = Math.sqrt(latencyMs * this.budgetMs);
     this.#gain = Math.max(2, halfwayMs / latencyMs);
@@ -172,7 +176,7 @@ export class Window {
   /** @param sentAt when the first of the unanswered requests was sent */
   #silence(sentAt: number, now: number): void {
     if (this.state === "silent") return;
-    this.#isOwnSilence = this.state === "limited" || this.#isStrained ||
+    this.#isOwnSilence = this.state === "limited" || (this.#isStrained && this.#mayHaveQueue) ||
       sentAt - this.#silenceEndedAt < this.budgetMs;
     this.state = "silent";
     this.#waitedAt = now;
