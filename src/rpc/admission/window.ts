@@ -39,8 +39,10 @@ export class Window {
   #baseMs = 0;
   #trial: Trial | undefined;
   #cutAt = 0;
-  /** In `limited`, whether a request has been rejected or has timed out, which confirms the overload. */
-  #isConfirmed = false;
+  /**
+   * In `limited`, until a request is rejected or times out: when the limit began, and the responses since then.
+   */
+  #unconfirmed: { readonly since: number; responses: number } | undefined;
   /** The intervals in a row with a latency above half of the budget. */
   #slowIntervals = 0;
   /** In `silent`, whether this client's own requests are the likely cause. */
@@ -97,7 +99,7 @@ export class Window {
 
   /** Records that a request has left the client's queue, whether or not it was sent. */
   onWaited(now: number, { isRejected }: { readonly isRejected: boolean }): void {
-    this.#isConfirmed ||= isRejected;
+    if (isRejected) this.#unconfirmed = undefined;
     this.#waitedAt = now;
   }
 
@@ -107,6 +109,7 @@ export class Window {
 
   /** Records any response, even an error of the store. */
   onResponse({ inFlightAtSend }: Sample, now: number): void {
+    if (this.#unconfirmed !== undefined) this.#unconfirmed.responses++;
     if (this.state === "silent") {
       if (this.#isOwnSilence) this.#limit(now, { isConfirmed: true });
       else this.#open(now);
@@ -116,18 +119,18 @@ export class Window {
 
   /** Records a request whose time ran out in flight, and returns whether the store has been silent since. */
   onTimeout({ flow, sequence, sentAt }: Sample, now: number, mayHaveWaitedForLock: boolean): boolean {
-    const { respondedAt, inFlight } = this.#estimator;
+    const { respondedAt, inFlight, latencyMs } = this.#estimator;
     if (sequence < flow.served) return false;
     const isSilent = respondedAt < sentAt && now - sentAt >= this.budgetMs / 2 && !mayHaveWaitedForLock;
     if (inFlight < MIN_OVERLOAD_REQUESTS) return isSilent;
     const hasUsedBudget = now - sentAt >= this.budgetMs * (1 - NOISE);
     // A series of cuts that ended now would take a backlog of expired requests for the base.
-    if (hasUsedBudget) this.#trial = undefined;
+    if (hasUsedBudget) this.#trial = this.#unconfirmed = undefined;
+    // A client that joined a full queue has never measured a lower latency.
+    const isQueueFull = hasUsedBudget && latencyMs > this.budgetMs * CUT;
     if (isSilent) this.#silence(sentAt, now);
     else if (this.state === "silent" || this.state === "limited") return false;
-    else if (this.#isStrained && (hasUsedBudget || this.#mayHaveQueue)) {
-      this.#limit(now, { isConfirmed: true });
-    }
+    else if (this.#isStrained && (this.#mayHaveQueue || isQueueFull)) this.#limit(now, { isConfirmed: true });
     return isSilent;
   }
 
@@ -143,10 +146,7 @@ export class Window {
     // Halfway to the budget, on a logarithmic scale.
     const halfwayMs = Math.sqrt(latencyMs * this.budgetMs);
     this.#gain = Math.max(2, halfwayMs / latencyMs);
-    // An early estimate of the rate can be too low. If the demand fits after all, a smaller window would only
-    // leave the store to other clients.
-    const fits = this.#estimator.inFlight + waiting < rate * this.budgetMs * CUT;
-    if (this.state === "limited" && (this.#isConfirmed || !fits)) this.#adapt(waiting, now);
+    if (this.state === "limited" && !this.#isLimitNeedless(waiting, now)) this.#adapt(waiting, now);
     else if (isRising) {
       this.state = "rising";
       this.size = rate * halfwayMs + Math.sqrt(rate * halfwayMs);
@@ -155,6 +155,17 @@ export class Window {
       if (this.state !== "open") this.#open(now);
       this.size = Math.max(inFlightAtSend * this.#gain, this.size / 2);
     }
+  }
+
+  /**
+   * An early estimate of the rate can be too low. If the demand fits after all, a smaller window would only leave
+   * the store to other clients. The responses are counted, because a few fast reads can inflate the estimate.
+   */
+  #isLimitNeedless(waiting: number, now: number): boolean {
+    if (this.#unconfirmed === undefined) return false;
+    const { since, responses } = this.#unconfirmed;
+    const { inFlight, rate } = this.#estimator;
+    return inFlight + waiting < Math.min(rate, responses / (now - since)) * this.budgetMs * CUT;
   }
 
   /** Whether a cut could lower the latency. A smaller excess can be jitter. */
@@ -193,7 +204,7 @@ export class Window {
     // A store that has only responded with errors has no rate to derive a limit from.
     if (rate === 0) return this.#open(now);
     this.state = "limited";
-    this.#isConfirmed = isConfirmed;
+    this.#unconfirmed = isConfirmed ? undefined : { since: now, responses: 0 };
     this.#baseMs = floorMs;
     this.size = Math.max(1, rate * this.#targetMs);
     this.#trial = { size: this.size, rate, latencyMs: lowestMs, failures: 0, cuts: 1 };
