@@ -30,6 +30,14 @@ export function formatDuration(ms: number): string {
   return `${count < 10 && unitMs > 1 ? Math.floor(count * 10) / 10 : Math.floor(count)} ${unit}`;
 }
 
+/** Parses an ISO 8601 time. Returns NaN for a day such as 30 February, which `Date.parse` rolls over into March. */
+export function parseIsoTime(text: string): number {
+  const [date] = text.split("T");
+  const midnight = new Date(`${date}T00:00Z`);
+  const exists = !Number.isNaN(midnight.getTime()) && midnight.toISOString().startsWith(`${date}T`);
+  return exists ? Date.parse(text) : NaN;
+}
+
 /** Formats the physical time of a timestamp in ISO 8601, or `-` if it is unset or out of range. */
 export function formatTime(ts: bigint): string {
   const ms = physicalMsOf(ts as Timestamp);

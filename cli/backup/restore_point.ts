@@ -4,7 +4,7 @@
 import { physicalMsOf, type Timestamp, timestampOf } from "../../mod.ts";
 import { contains, type KeyRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
-import { formatTime, parseDuration } from "../args/duration.ts";
+import { formatTime, parseDuration, parseIsoTime } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import { type Catalog, formatChoice } from "./catalog.ts";
@@ -171,11 +171,8 @@ export function parseUntil(text: string | undefined): RestoreTarget {
   const ageMs = parseDuration(text);
   if (ageMs !== undefined) return Math.floor(Date.now() - ageMs);
   const [, date, time, hours, minutes = "00"] = ISO_TIME.exec(text.toUpperCase().replace(",", ".")) ?? [];
-  const ms = Date.parse(`${date}T${time}${hours === undefined ? "Z" : `${hours}:${minutes}`}`);
-  // `Date.parse` rolls 30 February over into March.
-  if (Number.isNaN(ms) || new Date(`${date}T00:00Z`).toISOString().slice(0, 10) !== date) {
-    throw new UsageError(`--until is "${text}", expected ${UNTIL_FORMATS}`);
-  }
+  const ms = parseIsoTime(`${date}T${time}${hours === undefined ? "Z" : `${hours}:${minutes}`}`);
+  if (Number.isNaN(ms)) throw new UsageError(`--until is "${text}", expected ${UNTIL_FORMATS}`);
   return ms;
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads the rows of a JSON Lines, JSON array or CSV file.
 
+import { parseIsoTime } from "../args/duration.ts";
 import { createCsvParser } from "./csv.ts";
 import { DamageDetector } from "./damaged_rows.ts";
 import { ENCODINGS, type NamedEncoding, quoteForMessage } from "./encoding.ts";
@@ -181,7 +182,7 @@ class ObjectRow implements FileRow {
     if (time === undefined) return undefined;
     this.#assertUnique(this.#object, "ttlExpiresAt");
     const ms = typeof time === "string" && /^[+\d-]+T[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.test(time)
-      ? Date.parse(time)
+      ? parseIsoTime(time)
       : NaN;
     if (!Number.isNaN(ms)) return ms;
     throw new InputError(

@@ -48,6 +48,11 @@ const REJECTED: Readonly<Record<string, readonly [content: string, options: stri
     "--txn",
     /--no-ttl/,
   ],
+  "an expiry date that does not exist": [
+    '{"key":"a","value":"1","ttlExpiresAt":"2130-02-31T00:00:00Z"}',
+    "",
+    /ISO 8601/,
+  ],
   "a malformed expiry time": ['{"key":"a","value":"1","ttlExpiresAt":"60"}', "", /ISO 8601/],
   "a deeply nested value": [
     `{"key":"a","value":${"[".repeat(1e5)}${"]".repeat(1e5)}}`,
