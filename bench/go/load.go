@@ -289,15 +289,13 @@ func gcSeconds() float64 {
 	return samples[0].Value.Float64()
 }
 
+// Peak resident memory, or 0 where /proc does not report it.
 func rssMb() float64 {
-	var size, resident int64
-	file, err := os.Open("/proc/self/statm")
-	if err != nil {
+	status, _ := os.ReadFile("/proc/self/status")
+	_, rest, _ := strings.Cut(string(status), "VmHWM:")
+	var kB float64
+	if _, err := fmt.Sscan(rest, &kB); err != nil {
 		return 0
 	}
-	defer file.Close()
-	if _, err := fmt.Fscan(file, &size, &resident); err != nil {
-		return 0
-	}
-	return float64(resident*int64(os.Getpagesize())) / (1 << 20)
+	return kB / 1024
 }

@@ -2,6 +2,7 @@
 // The load generator: concurrent callers, each with one call in flight. `bench/go/load.go` is the Go
 // equivalent.
 
+import { existsSync, readFileSync } from "node:fs";
 import process from "node:process";
 import { GCProfiler } from "node:v8";
 
@@ -18,6 +19,7 @@ export interface Result {
   readonly p99Us: number;
   /** User and system time of the whole process, per operation. */
   readonly cpuUsPerOp: number;
+  /** The peak since the process started. */
   readonly rssMb: number;
   /** The fraction of CPU time spent in GC; a `--peer` may omit it. */
   readonly gcShare?: number | undefined;
@@ -108,9 +110,16 @@ export async function measure(client: string, call: Call, phase: Phase): Promise
     p50Us: quantile(samples, 0.5),
     p99Us: quantile(samples, 0.99),
     cpuUsPerOp: (cpu.user + cpu.system) / operations,
-    rssMb: process.memoryUsage().rss / 2 ** 20,
+    rssMb: peakRssMb(),
     gcShare,
   };
+}
+
+/** Only Linux reports the peak. Elsewhere, this returns the current size. */
+function peakRssMb(): number {
+  const status = existsSync("/proc/self/status") ? readFileSync("/proc/self/status", "utf8") : "";
+  const [, kB] = /^VmHWM:\s*(\d+)/m.exec(status) ?? [];
+  return kB === undefined ? process.memoryUsage().rss / 2 ** 20 : Number(kB) / 1_024;
 }
 
 /** Stops the profiler, and returns the total GC pause in microseconds. */
