@@ -57,6 +57,8 @@ export class Estimator {
   /** The requests served in the current interval, and in the one before. */
   #served = 0;
   #servedBefore = 0;
+  /** The slowest request that was recently served in order. */
+  readonly #peak = { latencyMs: 0, inFlight: 1, at: -Infinity };
   #rises = 0;
   #intervalsAtLowest = 0;
 
@@ -71,6 +73,14 @@ export class Estimator {
    */
   get floorMs(): number {
     return this.#intervalsAtLowest >= SETTLED_INTERVALS ? this.lowestMs : 0;
+  }
+
+  /**
+   * The latency that a new request may have. A real store's varies widely, so this follows the slowest recent
+   * request, and falls as the queue drains.
+   */
+  get highestMs(): number {
+    return this.#peak.latencyMs * Math.min(1, this.inFlight / this.#peak.inFlight);
   }
 
   flow(index: number): Flow {
@@ -101,6 +111,12 @@ export class Estimator {
     this.#served++;
     if (sequence < flow.served) return false;
     flow.movedAt = now;
+    const peak = this.#peak;
+    if (now - sentAt >= peak.latencyMs || now - peak.at > PEAK_MS) {
+      peak.latencyMs = now - sentAt;
+      peak.inFlight = inFlightAtSend;
+      peak.at = now;
+    }
     if (now - sentAt <= flow.lowestMs) {
       flow.lowestMs = now - sentAt;
       flow.lowestSentAt = sentAt;
@@ -163,6 +179,7 @@ const MIN_LATENCY_MS = 0.1;
 /** Latencies that differ by less than this fraction are equal. */
 export const NOISE = 0.1;
 const SETTLED_INTERVALS = 6;
+const PEAK_MS = 2_000;
 const RISES = 3;
 const MIN_SLOPE = 0.02;
 const PAUSE_RATIO = 8;

@@ -115,16 +115,7 @@ export class Lane implements Outlet<WaitingRequest> {
 
   /** The time that a transaction should have left when it sends its first request. */
   get transactionMs(): number {
-    return this.#expectedMs * this.#roundTrips * WRITE_MARGIN;
-  }
-
-  /**
-   * The latency to expect for a request that waits now; 0 unless the window is limited. A rejection cannot be
-   * undone, so this is the lower of the prediction and the measurement, either of which can be outdated.
-   */
-  get #expectedMs(): number {
-    const { inFlight, rate, latencyMs } = this.estimator;
-    return this.window.state === "limited" ? Math.min(inFlight / rate, latencyMs) : 0;
+    return this.window.state === "limited" ? this.estimator.highestMs * this.#roundTrips * WRITE_MARGIN : 0;
   }
 
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
@@ -195,10 +186,11 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   neededMs({ request: { command, operation }, isStarted, startedAt, expiresAt }: WaitingRequest): number {
-    const latencyMs = this.#expectedMs;
-    if (command.isWrite && latencyMs > expiresAt - startedAt) return Infinity;
+    if (this.window.state !== "limited") return 0;
+    const { highestMs, latencyMs } = this.estimator;
+    if (command.isWrite && Math.min(highestMs, latencyMs) > expiresAt - startedAt) return Infinity;
     if (operation.work.isTransaction && !isStarted) return this.transactionMs;
-    return latencyMs * (command.isWrite ? WRITE_MARGIN : 1);
+    return highestMs * (command.isWrite ? WRITE_MARGIN : 1);
   }
 
   pass(waiter: WaitingRequest, now: number): void {

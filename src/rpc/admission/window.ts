@@ -6,7 +6,7 @@ import { type Estimator, NOISE, type Sample } from "./estimator.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
- * - `rising`: the store's queue is growing. It may grow, but not past the budget within one round trip.
+ * - `rising`: the store's queue has grown. It may grow further, but stays below the budget.
  * - `limited`: the demand does not fit into the budget. The store's queue is kept near the target.
  * - `silent`: requests time out and none is answered. Only probes are sent.
  */
@@ -146,10 +146,13 @@ export class Window {
     // Halfway to the budget, on a logarithmic scale.
     const halfwayMs = Math.sqrt(latencyMs * this.budgetMs);
     this.#gain = Math.max(2, halfwayMs / latencyMs);
+    // The latency may have stopped rising only because requests wait.
+    const isHoldingBack = this.state === "rising" && waiting > 0 && this.#mayHaveQueue;
     if (this.state === "limited" && !this.#isLimitNeedless(waiting, now)) this.#adapt(waiting, now);
-    else if (isRising) {
+    else if (isRising || isHoldingBack) {
       this.state = "rising";
-      this.size = rate * halfwayMs + Math.sqrt(rate * halfwayMs);
+      const size = rate * Math.min(halfwayMs, Math.max(this.budgetMs * RISING_TARGET, latencyMs));
+      this.size = size + Math.sqrt(size);
       this.#limitIfLate(waiting, now);
     } else {
       if (this.state !== "open") this.#open(now);
@@ -274,6 +277,7 @@ const MIN_OPEN_SIZE = 32;
 const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
 const DOUBLING_TIME = 0.04;
+const RISING_TARGET = 0.6;
 const TARGET = 0.2;
 const MAX_TARGET_MS = 400;
 const CUT = 0.75;
