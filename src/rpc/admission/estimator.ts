@@ -80,7 +80,7 @@ export class Estimator {
    * request, and falls as the queue drains.
    */
   get highestMs(): number {
-    return this.#peak.latencyMs * Math.min(1, this.inFlight / this.#peak.inFlight);
+    return this.#peak.latencyMs * Math.min(1, (this.inFlight + 1) / this.#peak.inFlight);
   }
 
   flow(index: number): Flow {
