@@ -121,9 +121,9 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
     const { window, window: { state }, queue } = this;
-    const { operation, attemptTimeoutMs, priority } = request;
+    const { command, operation, attemptTimeoutMs, priority } = request;
     const timeoutMs = this.#timeoutPerRoundTripMs(request);
-    const share = rankOf(priority) === RANKS.high ? HIGH_SHARE : 1;
+    const share = rankOf(priority) === RANKS.high ? HIGH_SHARE : command.isWrite ? WRITE_SHARE : 1;
     window.onRequest(Math.min(timeoutMs, attemptTimeoutMs) * share, queue.length, now);
     if (state !== window.state && state !== "rising" && window.state === "open") queue.report(now);
     const hasRoom = queue.length === 0 && window.nextSendAt(now, timeoutMs) <= now;
@@ -265,7 +265,8 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
   return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
 }
 
-/** The part of its time that a request of high priority allows the store's queue to take. */
+/** The part of its time that a write, or a request of high priority, allows the store's queue to take. */
+const WRITE_SHARE = 0.9;
 const HIGH_SHARE = 0.5;
 /** A write is sent only with this many times the expected latency left. */
 const WRITE_MARGIN = 1.5;
