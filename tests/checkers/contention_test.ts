@@ -12,6 +12,7 @@ import { type Client, connect, TikvError } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { goProgram } from "../../tools/native_programs.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { killLeaders, runGoWriters } from "./hot_key_rivals.ts";
 
 const go = await goProgram("bench/go");
@@ -20,7 +21,7 @@ const KEYS = ["a", "b", "c", "d", "w", "x", "y", "z"];
 const CALLS = cluster === undefined ? 60 : Number(env.TIKV_TRANSACTIONS ?? 600);
 
 if (go.state === "absent") {
-  test("client-go takes part in the hot-key workload", { skip: go.reason }, () => {});
+  testUnless(go.reason)("client-go takes part in the hot-key workload");
 }
 
 test("no update is lost when this client and client-go increment the same hot keys", async () => {

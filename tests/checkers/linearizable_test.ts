@@ -2,18 +2,17 @@
 // Checks raw operations under faults for linearizability with Porcupine, an independent checker.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { goProgram } from "../../tools/native_programs.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { Porcupine, type RawOperation } from "./porcupine.ts";
 import { rawHistory } from "./raw_workload.ts";
 
 const program = await goProgram("tests/checkers/go");
-const options = program.state === "absent" ? { skip: program.reason } : {};
+const skip = program.state === "absent" && program.reason;
 const path = program.state === "absent" ? "" : program.path;
-if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: Porcupine checks: ${program.reason}`);
 
-test("raw get, put and compare-and-swap are linearizable under faults (Porcupine)", options, async () => {
+testUnless(skip)("raw get, put and compare-and-swap are linearizable under faults (Porcupine)", async () => {
   await using checker = new Porcupine(path);
   let checkedCount = 0;
   let undeterminedCount = 0;
@@ -86,7 +85,7 @@ const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...operatio
 };
 
 for (const [name, [isLegal, ...operations]] of Object.entries(HISTORIES)) {
-  test(`Porcupine ${isLegal ? "accepts" : "rejects"} ${name}`, options, async () => {
+  testUnless(skip)(`Porcupine ${isLegal ? "accepts" : "rejects"} ${name}`, async () => {
     await using checker = new Porcupine(path);
     const { illegal } = await checker.check(name, operations);
     assert.deepEqual(illegal, isLegal ? [] : ["k"]);

@@ -3,23 +3,21 @@
 // timestamps.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { runAppends } from "../simulation/appends.ts";
 import { History } from "../simulation/history.ts";
 import { resolveOutcomes } from "../simulation/recorded.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
 import { simulate } from "../simulation/simulation.ts";
 import { OutcomeStats } from "../simulation/workers.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { Elle, elleProgram, type ListTransaction, listTransactions } from "./elle.ts";
 
 const program = await elleProgram();
-const options = program.state === "absent" ? { skip: program.reason } : {};
+const skip = program.state === "absent" && program.reason;
 const path = program.state === "absent" ? "" : program.path;
-if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: Elle checks: ${program.reason}`);
 
-test(
+testUnless(skip)(
   "Elle finds no snapshot isolation anomaly in list-append transactions under faults",
-  options,
   async () => {
     await using checker = new Elle(path);
     const stats = new OutcomeStats();
@@ -90,7 +88,7 @@ const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...transact
 };
 
 for (const [name, [isLegal, ...transactions]] of Object.entries(HISTORIES)) {
-  test(`Elle ${isLegal ? "accepts" : "rejects"} ${name}`, options, async () => {
+  testUnless(skip)(`Elle ${isLegal ? "accepts" : "rejects"} ${name}`, async () => {
     await using checker = new Elle(path);
     const { anomalies } = await checker.check(name, transactions);
     assert.equal(anomalies.length === 0, isLegal, anomalies.join());

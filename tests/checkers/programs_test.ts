@@ -4,7 +4,6 @@
 
 import assert from "node:assert/strict";
 import { env } from "node:process";
-import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { SPLIT_KEY } from "../../bench/workloads/contention_workloads.ts";
 import { connect } from "../../mod.ts";
@@ -15,14 +14,15 @@ import { goProgram } from "../../tools/native_programs.ts";
 import { ProgramChecker } from "../simulation/program_checker.ts";
 import { generate, ROWS } from "../simulation/programs.ts";
 import { SimClient } from "../simulation/simulation.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { killLeaders, runGoWriters } from "./hot_key_rivals.ts";
 
 const go = await goProgram("bench/go");
-const options = go.state === "absent" ? { skip: go.reason } : {};
+const skip = go.state === "absent" && go.reason;
 const cluster = env.TIKV_CLUSTER_DIR ? new LocalCluster(env.TIKV_CLUSTER_DIR) : undefined;
 const CALLS = cluster === undefined ? 60 : Number(env.TIKV_TRANSACTIONS ?? 600);
 
-test("generated callbacks keep the guarantees of their options beside client-go", options, async () => {
+testUnless(skip)("generated callbacks keep the guarantees of their options beside client-go", async () => {
   assert.ok(go.state === "built");
   await using playground = cluster ? undefined : await Playground.start({ dataMode: "txn", ports: {} });
   const addresses = cluster?.pdAddresses ?? playground?.pdAddresses ?? [];

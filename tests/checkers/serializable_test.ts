@@ -18,10 +18,11 @@ import {
   TRANSACTIONS_PER_SEED,
 } from "../simulation/mixed_workload.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { Elle, elleProgram } from "./elle.ts";
 
 const program = await elleProgram();
-const options = program.state === "absent" ? { skip: program.reason } : {};
+const skip = program.state === "absent" && program.reason;
 const { TIKV_CLUSTER_DIR: folder, TIKV_TRANSACTIONS: transactions = "5000" } = env;
 const TXNS_PER_ROUND = 250;
 
@@ -87,9 +88,8 @@ test("the replay checker finds serializability anomalies in a simulation under s
   assert.fail("no seed has an anomaly");
 });
 
-test(
+testUnless(skip)(
   "Elle and the replay checker both find serializability anomalies in a simulation under snapshot isolation",
-  options,
   async () => {
     await using elle = startElle();
     const results = new CheckerResults();

@@ -9,11 +9,11 @@
 
 import { readFileSync } from "node:fs";
 import process from "node:process";
-import { test } from "node:test";
 import type { ApiVersion, ConnectOptions } from "../../mod.ts";
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { socketDialer, usesEdgeTransport } from "../helpers/transports.ts";
+import { testUnless } from "../helpers/skip.ts";
 import {
   type Backend,
   CAPABILITIES,
@@ -139,8 +139,7 @@ function capabilitiesOf(variable: string, list: string): Capability[] {
 }
 
 if (addresses === undefined || addresses === "") {
-  test("contract tests pass on a real cluster", { skip: true }, () => {});
-  console.log("skipped: the contract on a real cluster, because TIKV_PD_ADDRS is not set");
+  testUnless("TIKV_PD_ADDRS is not set")("contract tests pass on a real cluster");
 } else {
   runSuites(clusterBackend(addresses));
   for (const [reason, names] of omittedEverywhere()) {

@@ -9,6 +9,7 @@ import { type ApiVersion, type Client, connect } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { clusterActions, runGoSession } from "./go_session.ts";
 import { assertSameResults, type CallResult, type ClusterChanges, runWorkload } from "./workload.ts";
 
@@ -24,8 +25,7 @@ const servers = process.env["TIKV_PD_ADDRS"];
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
-  console.error(`SKIPPED, NOT PASSED: differential runs with client-go: ${program.reason}`);
-  test("both clients return the same raw results", { skip: program.reason }, () => {});
+  testUnless(program.reason)("both clients return the same raw results");
 } else if (servers === undefined) {
   for (const api of ["v1", "v1ttl", "v2"] as const) {
     for (const seed of seeds) {

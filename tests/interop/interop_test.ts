@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { clusterActions, runGoSession, type SessionResult } from "./go_session.ts";
 import { writeIdentities } from "./tls_files.ts";
 
@@ -35,8 +36,7 @@ const CONFIGS: Readonly<Record<string, ClusterConfig>> = {
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
-  console.error(`SKIPPED, NOT PASSED: interop with client-go: ${program.reason}`);
-  test("client-go's cases pass on the playground", { skip: program.reason }, () => {});
+  testUnless(program.reason)("client-go's cases pass on the playground");
 } else {
   const { path } = program;
   const cases = await listCases(path);

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import type { Interceptor } from "../../mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 import { until } from "../helpers/until.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { abandon, CRASH_POINTS, type CrashPoint } from "./crash_points.ts";
 import { locksOf } from "./our_client.ts";
 import { type Pair, startPair } from "./pair.ts";
@@ -86,8 +87,7 @@ const GC_CHECK_TITLE = "GC resolves all remaining locks";
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
-  console.error(`SKIPPED, NOT PASSED: crash recovery with client-go: ${program.reason}`);
-  test("each client recovers the other's abandoned transactions", { skip: program.reason }, () => {});
+  testUnless(program.reason)("each client recovers the other's abandoned transactions");
 } else {
   const { path } = program;
   for (const [kind, config] of Object.entries(CONFIGS)) {

@@ -5,6 +5,7 @@
 import process from "node:process";
 import { test } from "node:test";
 import { goProgram } from "../../tools/native_programs.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { type PairOptions, startPair } from "./pair.ts";
 import { runTxnHistory } from "./txn_history.ts";
 import { assertSameResults, type CallResult } from "./workload.ts";
@@ -22,8 +23,7 @@ const CONFIGS: Readonly<Record<string, PairOptions>> = {
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
-  console.error(`SKIPPED, NOT PASSED: transactions through both clients: ${program.reason}`);
-  test("both clients return the same transaction results", { skip: program.reason }, () => {});
+  testUnless(program.reason)("both clients return the same transaction results");
 } else {
   const { path } = program;
   for (const [kind, options] of Object.entries(CONFIGS)) {

@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { goProgram } from "../../tools/native_programs.ts";
+import { testUnless } from "../helpers/skip.ts";
 import { type PairOptions, startPair } from "./pair.ts";
 import { REGION_STARTS, type Scenario, type ScenarioContext } from "./scenario.ts";
 import { COMMIT_SCENARIOS } from "./scenarios_commit.ts";
@@ -69,8 +70,7 @@ const TIMEOUT_MS = 120_000;
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
-  console.error(`SKIPPED, NOT PASSED: transactions beside client-go: ${program.reason}`);
-  test("transactions interoperate with client-go", { skip: program.reason }, () => {});
+  testUnless(program.reason)("transactions interoperate with client-go");
 } else {
   const { path } = program;
   // The first test runs all scenarios on all clusters concurrently; each test then checks its result.

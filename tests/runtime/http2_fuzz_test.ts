@@ -4,7 +4,6 @@
 
 import assert from "node:assert/strict";
 import { versions } from "node:process";
-import { test } from "node:test";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { TikvError } from "../../src/errors.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
@@ -12,6 +11,7 @@ import { FRAME, PeerConnection, startPeer, uint32 } from "../helpers/h2_peer.ts"
 import { randomMutation } from "../helpers/mutations.ts";
 import { store, wireOptions, withTransport } from "../helpers/wire.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
+import { testUnless } from "../helpers/skip.ts";
 
 const RESPONSES = 60;
 
@@ -41,7 +41,7 @@ function samplesOf(streamId: number): Uint8Array[] {
 /** On HEADERS for an unknown stream, Bun creates an unreachable stream whose error crashes the process. */
 const skip = versions["bun"] === undefined ? false : "Bun crashes on an unhandled internal stream error";
 
-test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, skip }, async () => {
+testUnless(skip)("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000 }, async () => {
   const counts = { responses: 0, errors: 0 };
   const isDefaultSeeds = await forEachSeed(1, async (seed) => {
     const random = new SeededRandom(seed);

@@ -28,6 +28,7 @@ import { WalFile } from "../../src/server/wal_file.ts";
 import { checkHistory, writeHistory } from "../compat/data_dir/history.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { leaveLock } from "../helpers/orphan_locks.ts";
+import { testUnless } from "../helpers/skip.ts";
 
 const LONG_TIMEOUT = { timeout: 120_000 };
 const TEXT = { key: codec.utf8, value: codec.utf8 };
@@ -241,30 +242,33 @@ test(
   },
 );
 
-test("a Unix socket lock is held while its process runs, and can be acquired after SIGKILL", {
-  ...LONG_TIMEOUT,
-  skip: process.platform === "win32" && "Windows locks with a named pipe",
-}, async () => {
-  await using file = await temporaryFiles();
-  const path = file("lock.sock");
-  const script = `import net from "node:net";
+const testOnUnix = testUnless(process.platform === "win32" && "Windows locks with a named pipe");
+
+testOnUnix(
+  "a Unix socket lock is held while its process runs, and can be acquired after SIGKILL",
+  LONG_TIMEOUT,
+  async () => {
+    await using file = await temporaryFiles();
+    const path = file("lock.sock");
+    const script = `import net from "node:net";
     net.createServer((socket) => socket.destroy()).listen(${JSON.stringify(path)}, () => console.log("up"));`;
-  writeFileSync(file("owner.mjs"), script);
-  const args = [..."Deno" in globalThis ? ["run", "-A"] : [], file("owner.mjs")];
-  const owner = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
-  const closed = once(owner, "close");
-  try {
-    await once(owner.stdout, "data");
+    writeFileSync(file("owner.mjs"), script);
+    const args = [..."Deno" in globalThis ? ["run", "-A"] : [], file("owner.mjs")];
+    const owner = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
+    const closed = once(owner, "close");
+    try {
+      await once(owner.stdout, "data");
+      assert.equal(await lockSocketFile(path), undefined);
+    } finally {
+      owner.kill("SIGKILL");
+      await closed;
+    }
+    assert.ok(existsSync(path));
+    const unlock = await lockSocketFile(path) ?? assert.fail("The stale socket blocks");
     assert.equal(await lockSocketFile(path), undefined);
-  } finally {
-    owner.kill("SIGKILL");
-    await closed;
-  }
-  assert.ok(existsSync(path));
-  const unlock = await lockSocketFile(path) ?? assert.fail("The stale socket blocks");
-  assert.equal(await lockSocketFile(path), undefined);
-  await unlock();
-});
+    await unlock();
+  },
+);
 
 test("a torn tail is dropped, and later writes follow the last complete record", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();

@@ -15,6 +15,7 @@ import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { bytes, contextFor, leaderAddress, openStream, text, unary } from "../helpers/gen_client.ts";
+import { testUnless } from "../helpers/skip.ts";
 
 /** Sends a unary put, a batched get and PD requests over TCP. */
 async function roundTrip(cluster: Playground, tls?: TransportTlsOptions): Promise<void> {
@@ -117,33 +118,36 @@ function runCommand(
   });
 }
 
-test("the playground command prints its addresses, and stops cleanly on SIGTERM and SIGINT", {
-  skip: process.platform === "win32" && "Windows cannot send a signal to a process",
-}, async () => {
-  for (const signal of ["SIGTERM", "SIGINT"] as const) {
-    let isSignaled = false;
-    const args = ["--stores", "2", "--services", "--pd-port", "0"];
-    const { code, stdout, stderr } = await runCommand(args, (output, kill) => {
-      if (isSignaled || !output.includes("Ctrl-C")) return;
-      isSignaled = true;
-      kill(signal);
-    });
-    assert.equal(code, 0, stderr);
-    for (
-      const part of [
-        "pd-1",
-        "tso-2",
-        "store-2",
-        "in memory only",
-        `connect("http://127.0.0.1:`,
-        "npx @tikv/client --pd 127.0.0.1:",
-        `${signal}: stopping`,
-      ]
-    ) {
-      assert.equal(stdout.includes(part), true, `${part} is missing in:\n${stdout}`);
+const testOnUnix = testUnless(process.platform === "win32" && "Windows cannot send a signal to a process");
+
+testOnUnix(
+  "the playground command prints its addresses, and stops cleanly on SIGTERM and SIGINT",
+  async () => {
+    for (const signal of ["SIGTERM", "SIGINT"] as const) {
+      let isSignaled = false;
+      const args = ["--stores", "2", "--services", "--pd-port", "0"];
+      const { code, stdout, stderr } = await runCommand(args, (output, kill) => {
+        if (isSignaled || !output.includes("Ctrl-C")) return;
+        isSignaled = true;
+        kill(signal);
+      });
+      assert.equal(code, 0, stderr);
+      for (
+        const part of [
+          "pd-1",
+          "tso-2",
+          "store-2",
+          "in memory only",
+          `connect("http://127.0.0.1:`,
+          "npx @tikv/client --pd 127.0.0.1:",
+          `${signal}: stopping`,
+        ]
+      ) {
+        assert.equal(stdout.includes(part), true, `${part} is missing in:\n${stdout}`);
+      }
     }
-  }
-});
+  },
+);
 
 test("the playground command applies --cluster-id and rejects invalid IDs", async () => {
   let pending: Promise<bigint> | undefined;

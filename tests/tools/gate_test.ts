@@ -96,11 +96,23 @@ test("the last lines of a run name each skipped step and test, and end with the 
   const quick = await runSteps([{ name: "unit", run: unit }], { log: () => {} });
   const remaining = await runSteps([{ name: "interop", prerequisites, run: unit }], { log: () => {} });
   assert.deepEqual(finalReport(sum([quick, remaining])).split("\n"), [
-    'Skipped unit: the test "later"',
+    'Skipped unit: the test "later": no reason given; use testUnless()',
     "Skipped interop: needs go; install Go",
     "1 passed, 0 failed, 2 skipped",
   ]);
 });
+
+for (const runtime of RUNTIMES) {
+  test(`a skipped test is reported with its reason (${runtime})`, async () => {
+    const { passed, skips } = await runCode(
+      runtime,
+      `import { testUnless } from "${import.meta.resolve("../helpers/skip.ts")}";
+      testUnless(false)("good", () => {});
+      testUnless("Go (1.26) is missing")("later", () => bad());`,
+    );
+    assert.deepEqual({ passed, skips }, { passed: 1, skips: ['the test "later": Go (1.26) is missing'] });
+  });
+}
 
 test("the output of a failed step is repeated at the end", async () => {
   const fail = (print: (text: string) => void) => Promise.resolve(FAILED).finally(() => print("the cause"));

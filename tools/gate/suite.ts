@@ -56,11 +56,11 @@ export async function runSuite({ name, runtime, files, env }: Suite, print: Prin
       isComplete = success;
       continue;
     }
-    if (result.status === "skipped") outcomes.push(skippedOutcome(`the test "${result.name}"`));
+    if (result.status === "skipped") outcomes.push(skippedOutcome(describeSkip(result.name)));
     else outcomes.push(result.status === "passed" ? PASSED : FAILED);
     if (result.status === "passed") passedTests.add(result.name);
     if (result.status === "failed") print(`  FAILED ${result.name}\n${result.message.slice(0, 2_000)}`);
-    if (result.status === "skipped") print(`  skipped: ${result.name}`);
+    if (result.status === "skipped") print(`  skipped: ${describeSkip(result.name)}`);
   }
   const outcome = sum(outcomes);
   const omitted = [...text.matchAll(/^not applicable: (\d+), .* lacks "(.+?)"/gm)];
@@ -75,6 +75,12 @@ export async function runSuite({ name, runtime, files, env }: Suite, print: Prin
     }`,
   );
   return sum([outcome, FAILED]);
+}
+
+/** Splits a name that `tests/helpers/skip.ts` has given a skipped test. */
+function describeSkip(name: string): string {
+  const [title, reason = "no reason given; use testUnless()"] = name.split("; skipped: ");
+  return `the test "${title}": ${reason}`;
 }
 
 /** Imports all files into one module, because Deno loads the whole client again for each test module. */
