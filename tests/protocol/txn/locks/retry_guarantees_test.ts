@@ -10,7 +10,7 @@ import {
   PLANS,
   VARIANTS,
 } from "../../../../bench/workloads/contention_workloads.ts";
-import type { TransactionOptions } from "../../../../mod.ts";
+import { Rpc, type TransactionOptions } from "../../../../mod.ts";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import type { PessimisticLockBody } from "../../../../src/rpc/commands/bodies.ts";
 import { fault } from "../../../../src/playground/mod.ts";
@@ -178,6 +178,27 @@ for (const hasRival of [false, true]) {
     assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("count"))), hasRival ? 3n : 2n);
   });
 }
+
+// The late request locks the key above the other commit, so the commit's own lock request finds no conflict.
+// Only the prewrite's `for_update_ts_constraints` does.
+test("a pre-lock that is granted after its timeout does not hide a later commit", async () => {
+  await using fixture = await start();
+  const other = await fixture.open();
+  const { faults } = fixture.cluster;
+  let attempts = 0;
+  await fixture.run(run(fixture.client, async (txn) => {
+    await txn.increment("count");
+    if (++attempts > 2) return;
+    faults.clear();
+    await run(other, (rival) => rival.increment("count"));
+    if (attempts === 1) return void faults.add({ method: "KvPessimisticLock" }, fault.dropRequest());
+    const dropped = fixture.calls.find(({ method }) => method === "KvPessimisticLock")?.request;
+    await other.plan(Rpc.kvPessimisticLock, dropped as object).toRegionsOf({ prefix: "count" }, () => ({}))
+      .run();
+    assert.equal((await other.keyHistory("count")).lock?.startTs, txn.startTs);
+  }));
+  assert.equal(await fixture.run(run(fixture.client, (txn) => txn.get("count"))), 3n);
+});
 
 for (
   const [name, effect] of [["has no leader", fault.notLeader()], ["is busy", fault.serverIsBusy()]] as const
