@@ -32,9 +32,8 @@ export function formatDuration(ms: number): string {
 
 /** Parses an ISO 8601 time. Returns NaN for a day such as 30 February, which `Date.parse` rolls over into March. */
 export function parseIsoTime(text: string): number {
-  const [date] = text.split("T");
-  const midnight = new Date(`${date}T00:00Z`);
-  const exists = !Number.isNaN(midnight.getTime()) && midnight.toISOString().startsWith(`${date}T`);
+  const [date, day = "01"] = /^(?:\d{4}|[+-]\d{6})(?:-\d\d(?:-(\d\d))?)?T/.exec(text) ?? [];
+  const exists = date !== undefined && new Date(`${date}00:00Z`).getUTCDate() === Number(day);
   return exists ? Date.parse(text) : NaN;
 }
 

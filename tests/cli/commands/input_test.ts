@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { test } from "node:test";
+import { parseIsoTime } from "../../../cli/args/duration.ts";
 import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { type CliResult, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
@@ -173,4 +174,18 @@ test("load reads a header of 60,000 columns and reports the limit for a longer o
   assert.match(wideResult.out, /ada +sample-59999/, wideResult.err);
   const longResult = await dryRun(`id,${"x".repeat(2_500_000)}\nada,1\n`, "--key-column id");
   assert.match(longResult.err, /first row is longer than/);
+});
+
+test("parseIsoTime() accepts each day that exists, also with an expanded year", () => {
+  const times = {
+    "+002030-01-01T00:00Z": Date.UTC(2030, 0, 1),
+    "+012030-01-01T00:00Z": Date.UTC(12_030, 0, 1),
+    "2032-02-29T23:00-02:00": Date.UTC(2032, 2, 1, 1),
+    "2030-02T00:00Z": Date.UTC(2030, 1, 1),
+    "2030-02-29T00:00Z": NaN,
+    "+002030-04-31T00:00Z": NaN,
+    "2030-13-01T00:00Z": NaN,
+    "01-02-03T00:00Z": NaN,
+  };
+  for (const [text, ms] of Object.entries(times)) assert.equal(parseIsoTime(text), ms, text);
 });
