@@ -44,6 +44,8 @@ export interface FileRow {
   encodingOf(column: string): NamedEncoding | undefined;
   /** When the entry of a dump line expires, in Unix milliseconds. */
   expiresAtMs(): number | undefined;
+  /** Whether the row has a `ttlExpiresAt`, even one that is invalid or in a table. */
+  hasExpiry(): boolean;
   /** Whether the row has the columns and layout that `dump` or `txn export` writes. */
   hasDumpColumns(): boolean;
   /** Returns the whole row as JSON. A table row throws early if the result would exceed `maxBytes`. */
@@ -191,6 +193,10 @@ class ObjectRow implements FileRow {
     );
   }
 
+  hasExpiry(): boolean {
+    return this.#object.members["ttlExpiresAt"] !== undefined;
+  }
+
   hasDumpColumns(): boolean {
     const { members, source, isArrayElement } = this.#object;
     return !isArrayElement && source.startsWith('{"key":"') && source.includes('","value":"') &&
@@ -277,9 +283,11 @@ class TableColumns {
   /** Whether several columns have no name. A single such column is the member `""` of the row's JSON. */
   readonly #hasSpacers: boolean;
   readonly hasDumpColumns: boolean;
+  readonly expiryIndex: number | undefined;
 
   constructor({ names }: TableLayout) {
     this.hasDumpColumns = names.join() === "key,value";
+    this.expiryIndex = findColumnIndex(names, "ttlExpiresAt");
     this.#names = names;
     const seen = new Set<string>();
     this.#duplicateName = names.find((name) => name !== "" && seen.size === seen.add(name).size);
@@ -366,6 +374,11 @@ class TableRow implements FileRow {
 
   expiresAtMs(): undefined {
     return undefined;
+  }
+
+  hasExpiry(): boolean {
+    const { expiryIndex } = this.#table;
+    return expiryIndex !== undefined && this.#cells[expiryIndex] !== "";
   }
 
   hasDumpColumns(): boolean {

@@ -27,6 +27,7 @@ export class RowValidator {
   #duplicateCount = 0;
   #suspiciousKeyCount = 0;
   readonly #keyWarnings: string[] = [];
+  #firstIgnoredTtlLine: number | undefined;
   rowCount = 0;
   firstTtlPosition: TextPosition | undefined;
   /** The first key of a raw load that is unsafe on a cluster with transactions. */
@@ -50,6 +51,7 @@ export class RowValidator {
     const errorMessage = sizeLimitError(entry, this.#limits) ?? unsafeValueReason(this.#args, entry[1]);
     if (errorMessage !== undefined) throw new InputError(errorMessage, row.position);
     if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtlPosition ??= row.position;
+    else if (row.hasExpiry()) this.#firstIgnoredTtlLine ??= row.position.line;
     if (this.#args.values.txn !== true && isUnsafeRawKey(entry[0])) this.firstUnsafeKey ??= entry[0];
     this.rowCount++;
     const keyWarning = this.#mapper.keyWarning(row);
@@ -88,6 +90,13 @@ export class RowValidator {
     for (const keyWarning of this.#keyWarnings) console.error(`tikv: warning: ${keyWarning}`);
     if (this.#suspiciousKeyCount > MAX_KEY_WARNINGS) {
       console.error(`tikv: warning: ${this.#suspiciousKeyCount} keys in total may be wrong`);
+    }
+    const { ttl, "no-ttl": noTtl } = this.#args.values;
+    if (this.#firstIgnoredTtlLine !== undefined && ttl === undefined && noTtl !== true) {
+      console.error(
+        `tikv: warning: the "ttlExpiresAt" of line ${this.#firstIgnoredTtlLine} is ignored, so no entry expires: ` +
+          "TTLs are restored only from JSON, without --key-column or --key-template",
+      );
     }
     const isFull = this.#fingerprints?.isFull === true;
     if (this.#duplicateCount > 0) {

@@ -76,8 +76,20 @@ for (const [name, [content, options, message]] of Object.entries(REJECTED)) {
 }
 
 const SILENT = /^$/;
+const EXPIRING = '{"key":"a","value":"1","ttlExpiresAt":"2130-01-01T00:00:00Z"}';
+const RENAMED = "--key-template new/{key} --value-column value";
 const LOADED: Record<string, readonly [content: Content, options: string, rows: number, stderr: RegExp]> = {
   "a repeated JSON member that it does not use": ['{"id":1,"a":{"id":2},"a":"\\"id\\":"}', BY_ID, 1, SILENT],
+  "a dump with TTLs": [EXPIRING, "", 1, SILENT],
+  "a dump with TTLs under other keys": [EXPIRING, RENAMED, 1, /"ttlExpiresAt" of line 1 is ignored/],
+  "such a dump with --no-ttl": [EXPIRING, `${RENAMED} --no-ttl`, 1, SILENT],
+  "such a dump with --ttl": [EXPIRING, `${RENAMED} --ttl 60`, 1, SILENT],
+  "a dump with TTLs that was saved as a table": [
+    "key,value,ttlExpiresAt\na,1,\nb,2,2130-01-01T00:00:00Z\n",
+    "",
+    2,
+    /"ttlExpiresAt" of line 3 is ignored/,
+  ],
   "a column by its exact name": ["ID,id\n1,2\n", BY_ID, 1, SILENT],
   "concatenated and padded gzip members": [join(gzipSync(TABLE), gzipSync("b,2\n"), PADDING), "", 2, SILENT],
   "rows that all end in a separator": ["id,name\n1,Ada,\n2,Bob,\n", BY_ID, 2, SILENT],
