@@ -2,8 +2,9 @@
 // `tikv import-kv`: imports a Deno KV database from a SQLite file or a KV Connect server.
 
 import process from "node:process";
+import { fromBinary } from "@bufbuild/protobuf";
+import { SnapshotReadOutputSchema, SnapshotReadStatus } from "../../gen/denokv/datapath_pb.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
-import { ProtoReader } from "../../src/bytes/reader.ts";
 import { ProtoWriter } from "../../src/bytes/writer.ts";
 import { DEFAULT_PREFIX } from "../../src/kv/kv.ts";
 import type { Mutation } from "../../src/kv/request.ts";
@@ -153,42 +154,18 @@ function encodePageRequest(start: Uint8Array): Uint8Array {
 }
 
 function readPage(message: Uint8Array): SourceEntry[] {
-  const reader = new ProtoReader(message);
-  const entries: SourceEntry[] = [];
-  forEachField(reader, (field) => {
-    if (field !== 1) return false;
-    readNestedMessage(reader, (rangeField) => {
-      if (rangeField !== 1) return false;
-      let key = new Uint8Array(0);
-      let data = new Uint8Array(0);
-      let encoding = 0;
-      readNestedMessage(reader, (entryField) => {
-        if (entryField === 1) key = new Uint8Array(reader.bytes());
-        else if (entryField === 2) data = new Uint8Array(reader.bytes());
-        else if (entryField === 3) encoding = reader.varint32();
-        else return false;
-        return true;
-      });
-      entries.push({ key, value: { encoding, data }, expiresAtMs: undefined });
-      return true;
-    });
-    return true;
-  });
-  return entries;
-}
-
-/** Calls `read` with each field number, and skips the field if it returns false. */
-function forEachField(reader: ProtoReader, read: (field: number) => boolean): void {
-  while (reader.pos < reader.end) {
-    const tag = reader.tag();
-    if (!read(tag >>> 3)) reader.skip(tag);
+  const { ranges: [range], status } = fromBinary(SnapshotReadOutputSchema, message);
+  // A refusal has HTTP status 200 and no entries, like the end of the database. A server may omit `status`.
+  if (range === undefined || status > SnapshotReadStatus.SR_SUCCESS) {
+    throw new InputError(
+      "the server refused a read, so the import is incomplete: run it again with --replace",
+    );
   }
-}
-
-function readNestedMessage(reader: ProtoReader, read: (field: number) => boolean): void {
-  const outerLimit = reader.enter();
-  forEachField(reader, read);
-  reader.leave(outerLimit);
+  return range.values.map(({ key, value: data, encoding }) => ({
+    key,
+    value: { encoding, data },
+    expiresAtMs: undefined,
+  }));
 }
 
 const PAGE_ENTRIES = 500;
