@@ -3,8 +3,10 @@
 // restore of the prefix omits those keys.
 
 import { type Client, TikvError } from "../../mod.ts";
-import { covers, type KeyRange, prefixRange } from "../../src/bytes/key_range.ts";
+import { startsWith } from "../../src/bytes/compare.ts";
+import { covers, type KeyRange, prefixRange, toRange } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
+import { SHARDS } from "../../src/expiry/layout.ts";
 import { formatRange } from "../args/options.ts";
 import { warn } from "../terminal/log.ts";
 import type { Omission } from "./manifest.ts";
@@ -52,6 +54,31 @@ export async function warnOfOmissions(
   for (const kind of await findOmissions(client, range, { signal })) {
     warn(formatOmission(kind, { range, action }));
   }
+  await warnOfEnclosingIndexes(client, range, { action, signal });
+}
+
+/**
+ * Warns if the range starts inside the prefix of a collection or of expiring entries. Their index is under that
+ * shorter prefix, where {@linkcode findOmissions} does not look.
+ */
+export async function warnOfEnclosingIndexes(
+  client: Client,
+  range: KeyRange,
+  { action, signal }: { readonly action: Transfer; readonly signal?: AbortSignal | undefined },
+): Promise<void> {
+  try {
+    for (const kind of ["index", "expiry"] as const) {
+      const enclosing = await findEnclosingRange(client, range.start, { kind, signal });
+      if (enclosing === undefined || covers(range, auxiliaryRangeOf(kind, enclosing))) continue;
+      const { name, effect } = AUXILIARY_KEY_KINDS[kind];
+      warn(
+        `the range has only part of ${formatRange(enclosing)}, whose ${name} are not ${action}: ${effect}`,
+      );
+    }
+  } catch (error) {
+    if (!TikvError.is(error)) throw error;
+    warn(`could not check whether the range is part of a collection: ${error.message}`);
+  }
 }
 
 /** For example `the collection indexes under prefix "index/a/" are not backed up: …`. */
@@ -67,6 +94,29 @@ function auxiliaryRangeOf(kind: Omission, range: KeyRange): KeyRange {
   return prefixRange(toBytes(`${kind}/`), range);
 }
 
+/** Returns the range of a proper prefix of `key` that has an index. Prefixes do not nest, so it is a neighbor's. */
+async function findEnclosingRange(
+  client: Client,
+  key: Uint8Array,
+  { kind, signal }: { readonly kind: "index" | "expiry"; readonly signal: AbortSignal | undefined },
+): Promise<KeyRange | undefined> {
+  if (key.length < 2) return undefined;
+  const options = { signal, timeoutMs: LOOKUP_TIMEOUT_MS };
+  const index = (await client.snapshot(options)).sub(`${kind}/`);
+  const neighbors = [
+    ...await index.scanKeys({ end: key }, { ...options, limit: 1, reverse: true }).toArray(),
+    ...await index.scanKeys({ start: key }, { ...options, limit: 1 }).toArray(),
+  ];
+  for (const neighbor of neighbors) {
+    // The prefix is followed by the name of an index, or by a shard.
+    const length = neighbor.findIndex((byte) => kind === "index" ? byte === TUPLE_STRING_TAG : byte < SHARDS);
+    const prefix = neighbor.subarray(0, length);
+    if (length > 0 && length < key.length && startsWith(key, prefix)) return toRange({ prefix });
+  }
+  return undefined;
+}
+
+const TUPLE_STRING_TAG = 0x02;
 const LOOKUP_TIMEOUT_MS = 5_000;
 const AUXILIARY_KEY_KINDS = {
   index: {

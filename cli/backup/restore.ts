@@ -46,7 +46,7 @@ import { commitPages, type KeyWrite } from "../transfer/txn_write.ts";
 import { openHistories } from "./catalog.ts";
 import { UNCONFIRMED_WARNING } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
-import { auxiliaryRangesOf, findOmissions, formatOmission } from "./omissions.ts";
+import { auxiliaryRangesOf, findOmissions, formatOmission, warnOfEnclosingIndexes } from "./omissions.ts";
 import {
   chooseHistory,
   findMarginCommits,
@@ -254,6 +254,7 @@ class RestoreRun {
     // Indexes that exist in the target will be stale after the restore.
     const staleKinds = await findOmissions(client, target, { signal });
     for (const kind of staleKinds) warn(formatOmission(kind, { range: target, action: "restored" }));
+    await warnOfEnclosingIndexes(client, target, { action: "restored", signal });
     for (const kind of this.#omissions) {
       const text = formatOmission(kind, { range: source, action: "restored" });
       // Informational only: index keys are not valid under a different prefix.

@@ -128,6 +128,11 @@ test("backup and restore warn of collection indexes outside the prefix, and rein
   await users.reindex(client);
   assert.equal((await users.in(await client.snapshot()).byEmail.get("a@example.org"))?.key, "ada");
   assertExit(await fixture.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
+  assertExit(
+    await fixture.restore("latest", "--prefix", "a/ada", "--replace"),
+    0,
+    /warning: .*only part of prefix "a\/".*reindex\(\)/,
+  );
 });
 
 test("a stopped backup's GC barrier protects its log; without the barrier, GC causes a gap that requires --snapshot", async () => {

@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codec, connect } from "../../../mod.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
+import { defineExpiring } from "../../../src/expiry/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { temporaryFiles, tikv } from "../../helpers/command_line.ts";
 
@@ -49,3 +50,40 @@ for (
     }
   });
 }
+
+test("a dump of some of the records warns of the index that covers them all", async () => {
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
+  await using client = await connect(cluster, { timeoutMs: 120_000 });
+  const orders = defineCollection({
+    prefix: "order/",
+    key: codec.uint64,
+    value: codec.utf8,
+    indexes: { byItem: (item) => item },
+  });
+  const codes = defineExpiring({ prefix: "code/", key: codec.utf8, value: codec.utf8 });
+  await client.transaction(async (txn) => {
+    await users.in(txn).put("ada", { email: "ada@example.org" });
+    await orders.in(txn).put(1n, "tea");
+    await codes.in(txn).put("ada", "1", { ttlMs: 600_000 });
+  });
+  const expected = {
+    "--prefix user/ada": "user/ collection indexes",
+    "--start user/a --end user/b": "user/ collection indexes",
+    "--prefix order/\\x00": "order/ collection indexes",
+    "--prefix code/a": "code/ expiry entries",
+    "--prefix user/": undefined,
+    "--prefix users/": undefined,
+    "--start code/a": undefined,
+  };
+  for (const [range, warning] of Object.entries(expected)) {
+    const { code, err } = await tikv(
+      "--pd",
+      cluster.pdAddresses.join(),
+      "dump",
+      "--txn",
+      ...range.split(" "),
+    );
+    const warned = /only part of prefix "(.+?)", whose (.+?) are not dumped/.exec(err)?.slice(1).join(" ");
+    assert.deepEqual([code, warned], [0, warning], range);
+  }
+});
