@@ -122,6 +122,9 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
 
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
     return runComposite(this.#root, { name: `${this.#spec.name}.get`, nested: NESTED_CALLS }, async () => {
+      if (!this.#spec.isUnique) {
+        throw new TypeError(`Index "${this.#spec.name}" is not unique, so it has no get(): use find()`);
+      }
       const parts = deepCopy(this.#toTuple(value));
       const stored = await this.#index.get(parts, options);
       if (stored === undefined) return undefined;

@@ -162,3 +162,11 @@ test("the requests of a write do not grow with the number of elements", () =>
     }
     assert.deepEqual(counts[1], counts[0]);
   }));
+
+test("get() of an index that is not unique throws instead of missing the record", () =>
+  withAdapterFixture(async ({ client }) => {
+    await client.transaction((txn) => cards.in(txn).put("a", { tags: ["bug"] }));
+    const { byTag } = cards.in(await client.snapshot());
+    // @ts-expect-error: only a program that is not type-checked can call it.
+    await assert.rejects(byTag.get("bug"), { name: "TypeError", message: /"byTag" is not unique.*find\(\)/ });
+  }));
