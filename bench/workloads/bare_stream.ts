@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The lower bound of the benchmark: one batch stream directly on the transport. It encodes, batches and
-// decodes, and has no region cache, deadlines, retries, validation or result maps.
+// decodes, and has no region cache, deadlines, validation or result maps. It retries only if its region changes.
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { microtask, systemClock } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { ProtoReader } from "../../src/bytes/reader.ts";
@@ -16,7 +17,7 @@ import { type BatchItem, BatchResponses, writeBatchRequest } from "../../src/rpc
 import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
 import { createHttp2Transport, type Http2Transport } from "../../src/rpc/http2/transport.ts";
 import type { WireStream } from "../../src/rpc/transport.ts";
-import type { BareTarget } from "./bare_target.ts";
+import { type BareTarget, MAX_RETRIES, RETRY_MS } from "./bare_target.ts";
 
 const MAX_BATCH = 128;
 /** The most IDs between the oldest call in flight and the newest. */
@@ -26,6 +27,7 @@ interface PendingCall extends BatchItem {
   readonly command: Descriptor<unknown, unknown>;
   readonly resolve: (response: unknown) => void;
   readonly reject: (error: unknown) => void;
+  readonly retries?: number;
 }
 
 /** One stream to the leader of one region. */
@@ -34,18 +36,20 @@ export class BareStream {
   readonly #stream: WireStream;
   readonly #writer = new ProtoWriter(64 * 1024);
   readonly #responses = new BatchResponses();
-  readonly #context: Uint8Array;
+  #target: BareTarget;
   /** By ID, modulo the length. */
   readonly #sent: (PendingCall | undefined)[] = Array.from({ length: MAX_PENDING }, () => undefined);
   #queue: PendingCall[] = [];
+  /** The calls that got a region error, and wait for the new region. */
+  #stale: PendingCall[] = [];
   #assembled: Uint8Array | undefined;
   #lastId = 0;
 
-  constructor(transport: Http2Transport, { store: address, context }: BareTarget) {
-    this.#context = context;
+  constructor(transport: Http2Transport, target: BareTarget) {
+    this.#target = target;
     this.#transport = transport;
     const deadline = Deadline.never(systemClock);
-    this.#stream = transport.stream({ address, kind: "store" }, BATCH_COMMANDS_PATH, {
+    this.#stream = transport.stream({ address: target.store, kind: "store" }, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#onMessage(message),
       allocate: (size) => this.#assembled = acquireBuffer(size),
       onClose: (status) => {
@@ -69,7 +73,15 @@ export class BareStream {
       if (this.#queue.length === 0) microtask(() => this.#flush());
       const tag = command.batchTag ?? 0;
       const body = command.encode(plain);
-      this.#queue.push({ id: ++this.#lastId, tag, context: this.#context, body, command, resolve, reject });
+      this.#queue.push({
+        id: ++this.#lastId,
+        tag,
+        context: this.#target.context,
+        body,
+        command,
+        resolve,
+        reject,
+      });
     }) as Promise<O>;
   }
 
@@ -102,11 +114,32 @@ export class BareStream {
       reader.tag();
       reader.enter();
       const response = call.command.decodeFrom?.(reader) as { readonly regionError?: unknown };
-      // The store would do no work, and the measurement would be meaningless.
-      if (response.regionError !== undefined) {
-        call.reject(new Error("Cannot continue: the region has changed"));
-      } else call.resolve(response);
+      // After a region error the store has done no work, so the call must not count.
+      if (response.regionError === undefined) call.resolve(response);
+      else if (this.#stale.push(call) === 1) void this.#resendStale();
     }
     if (message === this.#assembled) releaseBuffer(message);
+  }
+
+  /** Never rejects. */
+  async #resendStale(): Promise<void> {
+    try {
+      await sleep(RETRY_MS);
+      const target = await this.#target.relocate?.();
+      if (target?.store !== this.#target.store) {
+        throw new Error("Cannot continue: the region's leader has moved");
+      }
+      if (this.#stale.some(({ retries }) => retries === MAX_RETRIES)) {
+        throw new Error(`Cannot continue: the store returned a region error after ${MAX_RETRIES} retries`);
+      }
+      this.#target = target;
+      for (const { retries = 0, ...call } of this.#stale) {
+        this.#queue.push({ ...call, id: ++this.#lastId, context: target.context, retries: retries + 1 });
+      }
+      this.#flush();
+    } catch (error) {
+      for (const { reject } of this.#stale) reject(error);
+    }
+    this.#stale = [];
   }
 }
