@@ -56,6 +56,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   }
 
   constructor(entries: Iterable<readonly [KeyInput, V]> = NO_ITEMS) {
+    if (entries === NO_ITEMS) return;
     for (const [key, value] of entries) this.set(key, value);
   }
 
@@ -333,6 +334,7 @@ export class KeySet implements Iterable<Uint8Array> {
   readonly #keys = new KeyMap<true>();
 
   constructor(keys: Iterable<KeyInput> = NO_ITEMS) {
+    if (keys === NO_ITEMS) return;
     for (const key of keys) this.#keys.add(key, true);
   }
 

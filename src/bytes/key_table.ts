@@ -36,6 +36,7 @@ export class KeyTable {
 
   /** Returns the key's index, or -1. A string is looked up as UTF-8. */
   find(key: KeyInput): number {
+    if (this.size === 0 && key instanceof Uint8Array && key.length > 0) return -1;
     const next = this.#nextIndexHint;
     // Bulk lookups usually follow insertion order, since TiKV responds in request order.
     const isNext = key instanceof Uint8Array && this.#isEqual(next, key);

@@ -11,12 +11,18 @@
 // that everything in the first concurrent transactions survives.
 // `--v8-flags=--no-allocation-site-pretenuring` in Deno shows how much a workload is affected.
 
+import { IS_ALLOCATION_CHEAP } from "./concat.ts";
+
 /** An empty array that V8 never pretenures. */
 export function nonPretenuredArray<T>(): T[] {
-  return EMPTY_TEMPLATE.slice();
+  // JavaScriptCore does not pretenure, and its `slice()` costs five times as much as a literal.
+  return IS_ALLOCATION_CHEAP ? [] : EMPTY_TEMPLATE.slice();
 }
 
-/** Begin an object literal with `...NO_PRETENURE` to make it a spread copy, which V8 never pretenures. */
+/**
+ * Begin an object literal with `...NO_PRETENURE` to make it a spread copy, which V8 never pretenures. The copy has
+ * room for four fields and is reallocated for more, so a larger object is cheaper as a class or as `{ ...literal }`.
+ */
 export const NO_PRETENURE: Record<never, never> = {};
 
 const EMPTY_TEMPLATE: never[] = [];

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../errors.ts";
-import { EMPTY, IS_ALLOCATION_CHEAP } from "./concat.ts";
+import { copyRange, EMPTY, IS_ALLOCATION_CHEAP } from "./concat.ts";
 import { markUntransferable } from "./ownership.ts";
 import { pooledCopy } from "./pool.ts";
 
@@ -110,7 +110,7 @@ export class ProtoReader {
   copyBytes(): Uint8Array {
     const length = this.#readLength();
     if (length === 0) return EMPTY;
-    return this.#copy(this.#consume(length, "a bytes field"), length);
+    return copyRange(this.#buf, this.#consume(length, "a bytes field"), length);
   }
 
   /** Like {@linkcode ProtoReader.copyBytes}, for a field that is not returned to users; see `pool.ts`. */
@@ -133,10 +133,10 @@ export class ProtoReader {
     if (length === 0) return EMPTY;
     const offset = this.#consume(length, "a bytes field");
     const end = offset + length;
-    if (length > MAX_SHARED_BYTES || IS_ALLOCATION_CHEAP) return this.#copy(offset, length);
+    if (length > MAX_SHARED_BYTES || IS_ALLOCATION_CHEAP) return copyRange(this.#buf, offset, length);
     if (end > this.#blockEnd || offset < this.#blockStart) {
       // This is the last field, so a new block would not be shared. A plain copy is also transferable.
-      if (end >= this.#shareEnd) return this.#copy(offset, length);
+      if (end >= this.#shareEnd) return copyRange(this.#buf, offset, length);
       this.#blockStart = offset;
       this.#blockEnd = Math.min(offset + BLOCK_BYTES, this.#shareEnd);
       this.#block = markUntransferable(this.#buf.slice(offset, this.#blockEnd).buffer as ArrayBuffer);
@@ -168,14 +168,6 @@ export class ProtoReader {
   /** Skips a field's value, given its tag or wire type. */
   skip(tag: number): void {
     this.#skip(tag, 0);
-  }
-
-  #copy(offset: number, length: number): Uint8Array {
-    const buf = this.#buf;
-    if (length > MAX_LOOP_BYTES) return buf.slice(offset, offset + length);
-    const copy = new Uint8Array(length);
-    for (let i = 0; i < length; i++) copy[i] = buf[offset + i] as number;
-    return copy;
   }
 
   #readVarint64(): number {
@@ -277,9 +269,6 @@ const WIRE_BYTES = 2;
 const WIRE_GROUP_START = 3;
 const WIRE_GROUP_END = 4;
 const WIRE_FIXED32 = 5;
-
-// Up to this length, a loop is faster than `slice()`.
-const MAX_LOOP_BYTES = 48;
 
 const MAX_DEPTH = 100;
 const BLOCK_BYTES = 8 * 1024;

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { copyInto } from "./concat.ts";
+import { copyInto, copyRange, MAX_CHEAP_BYTES } from "./concat.ts";
 import { utf8Encode } from "./utf8.ts";
 
 /**
  * A protobuf wire format writer with a growable buffer.
  *
  * Consecutive messages share a chunk, so a small one needs no allocation. {@linkcode ProtoWriter.finish} returns a
- * view that is never overwritten and can be queued on a socket. Copy it for long-term use, because it retains
- * the whole chunk.
+ * message that is never overwritten and can be queued on a socket. Copy it for long-term use, because it may
+ * retain the whole chunk.
  */
 export class ProtoWriter {
   readonly #chunkBytes: number;
@@ -37,6 +37,13 @@ export class ProtoWriter {
 
   /** Writes an integer from 0 to 2^53 - 1; otherwise throws a `RangeError`. */
   varint(value: number): this {
+    // Most varints are tags and short lengths. This method is inlined at each of them, so it must stay small.
+    if ((value & 0x7f) !== value || this.#pos === this.#buf.length) return this.#longVarint(value);
+    this.#buf[this.#pos++] = value;
+    return this;
+  }
+
+  #longVarint(value: number): this {
     this.#reserve(MAX_VARINT_BYTES);
     const buf = this.#buf;
     let pos = this.#pos;
@@ -62,7 +69,6 @@ export class ProtoWriter {
     if (value < 0n || value > MAX_UINT64) {
       throw new RangeError(`Cannot write ${value} as a uint64: expected an integer from 0 to 2^64 - 1`);
     }
-    if (value <= MAX_SAFE) return this.varint(Number(value));
     SCRATCH.setBigUint64(0, value, true);
     return this.#varintHalves(SCRATCH.getUint32(0, true), SCRATCH.getUint32(4, true));
   }
@@ -160,8 +166,13 @@ export class ProtoWriter {
     return this;
   }
 
-  /** Returns the message as a view that is never overwritten, and starts the next one. */
+  /** Returns the message, which is never overwritten, and starts the next one. */
   finish(): Uint8Array {
+    if (this.length <= MAX_CHEAP_BYTES) {
+      const copy = copyRange(this.#buf, this.#start, this.length);
+      this.reset();
+      return copy;
+    }
     const message = new Uint8Array(this.#chunk, this.#start, this.length);
     this.#start = this.#pos;
     return message;
@@ -188,7 +199,7 @@ export class ProtoWriter {
       high >>>= 7;
     }
     this.#pos = pos;
-    return this.varint(low);
+    return this.#longVarint(low);
   }
 
   #reserve(bytes: number): void {
@@ -223,7 +234,6 @@ export function varintSize(value: number): number {
 
 const MAX_VARINT_BYTES = 10;
 const HEADROOM_BYTES = 64; // for the tags and lengths that follow a large value
-const MAX_SAFE = BigInt(Number.MAX_SAFE_INTEGER);
 const MAX_UINT64 = 0xffff_ffff_ffff_ffffn;
 
 // Scratch space that holds no state between calls.

@@ -34,9 +34,8 @@ export function maxTsToValidate(
     if (ts !== undefined && ts > maxTsToValidate && ts !== MAX_TS) maxTsToValidate = ts;
   }
   for (const ts of storeTimestamps) {
-    if (ts !== undefined && ts !== MAX_TS && ts - STORE_TS_TOLERANCE > maxTsToValidate) {
-      maxTsToValidate = ts - STORE_TS_TOLERANCE;
-    }
+    if (ts === undefined || ts <= maxTsToValidate || ts === MAX_TS) continue;
+    if (ts - STORE_TS_TOLERANCE > maxTsToValidate) maxTsToValidate = ts - STORE_TS_TOLERANCE;
   }
   return maxTsToValidate;
 }
@@ -112,6 +111,7 @@ function notMaxTs(name: string, ts: bigint | undefined): string | undefined {
  * a scheduler thread (`components/concurrency_manager/src/lock_table.rs`).
  */
 function uniqueKeys(mutations: readonly MutationBody[]): string | undefined {
+  if (mutations.length < 2) return undefined;
   const isSorted = mutations.every(({ key = EMPTY }, index) =>
     index === 0 || compareBytes(mutations[index - 1]?.key ?? EMPTY, key) < 0
   );

@@ -98,6 +98,10 @@ function bytesSize(bytes: Uint8Array): number {
   return bytes.length === 0 ? 0 : 1 + varintSize(bytes.length) + bytes.length;
 }
 
+function enumSize(value: number = 0): number {
+  return value === 0 ? 0 : 1 + (value < 0 ? 10 : varintSize(value));
+}
+
 /** Writes a repeated `KvPair`: key = 2, value = 3. */
 export function writePairs(writer: ProtoWriter, tag: number, pairs: readonly KvPairBody[]): void {
   for (const { key, value } of pairs) {
@@ -110,12 +114,11 @@ export function writePairs(writer: ProtoWriter, tag: number, pairs: readonly KvP
 /** Writes a repeated `Mutation`: op = 1, key = 2, value = 3, assertion = 4. */
 export function writeMutations(writer: ProtoWriter, tag: number, mutations: readonly MutationBody[]): void {
   for (const { op, key, value = EMPTY, assertion } of mutations) {
-    const mark = writer.varint(tag).fork(8 + key.length + value.length);
+    writer.varint(tag).varint(enumSize(op) + bytesSize(key) + bytesSize(value) + enumSize(assertion));
     writeEnum(writer, 1 << 3 | VARINT, op);
     writeBytes(writer, 2 << 3 | LENGTH_DELIMITED, key);
     writeBytes(writer, 3 << 3 | LENGTH_DELIMITED, value);
     writeEnum(writer, 4 << 3 | VARINT, assertion);
-    writer.join(mark);
   }
 }
 

@@ -6,6 +6,7 @@ import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as fc from "fast-check";
 import { equalBytes } from "../../../src/bytes/compare.ts";
 import { hex } from "../../../src/bytes/hex.ts";
+import { IS_ALLOCATION_CHEAP } from "../../../src/bytes/concat.ts";
 import { ProtoWriter, varintSize } from "../../../src/bytes/writer.ts";
 import { keys, texts } from "../../helpers/arbitraries.ts";
 
@@ -108,7 +109,7 @@ test("later writes never modify a finished message", () => {
   const writer = new ProtoWriter(64);
   const first = writer.varint(1).finish();
   const second = writer.varint(2).finish();
-  assert.equal(first.buffer, second.buffer); // one chunk, no copy
+  assert.equal(first.buffer === second.buffer, !IS_ALLOCATION_CHEAP); // one chunk, unless a copy is cheaper
   writer.raw(new Uint8Array(40).fill(3)).finish();
   writer.raw(new Uint8Array(40).fill(4)).finish();
   assert.deepEqual([first, second], [Uint8Array.of(1), Uint8Array.of(2)]);
