@@ -15,7 +15,9 @@ export class Canceler {
   multiplexer: Listener | undefined;
   readonly #createReason: () => unknown;
   #reason: unknown;
-  #listeners: Set<Listener> | undefined;
+  /** Most cancelers have one listener at a time, and need no set. */
+  #firstListener: Listener | undefined;
+  #laterListeners: Set<Listener> | undefined;
   #native: AbortController | undefined;
 
   /** @param createReason supplies the reason on first use, if `abort()` was given none */
@@ -45,12 +47,9 @@ export class Canceler {
     this.aborted = true;
     this.#reason = reason;
     this.#native?.abort(this.reason);
-    if (this.#listeners === undefined) return;
-    for (const listener of this.#listeners) {
-      if (typeof listener === "function") listener();
-      else listener.handleEvent();
-    }
-    this.#listeners = undefined;
+    if (this.#firstListener !== undefined) notify(this.#firstListener);
+    this.#laterListeners?.forEach(notify);
+    this.#firstListener = this.#laterListeners = undefined;
   }
 
   throwIfAborted(): void {
@@ -59,12 +58,21 @@ export class Canceler {
 
   /** The listener must not throw. */
   addEventListener(_type: "abort", listener: Listener): void {
-    if (!this.aborted) (this.#listeners ??= new Set()).add(listener);
+    if (this.aborted || listener === this.#firstListener) return;
+    if (this.#firstListener === undefined && this.#laterListeners === undefined) {
+      this.#firstListener = listener;
+    } else (this.#laterListeners ??= new Set()).add(listener);
   }
 
   removeEventListener(_type: "abort", listener: Listener): void {
-    this.#listeners?.delete(listener);
+    if (listener === this.#firstListener) this.#firstListener = undefined;
+    else this.#laterListeners?.delete(listener);
   }
+}
+
+function notify(listener: Listener): void {
+  if (typeof listener === "function") listener();
+  else listener.handleEvent();
 }
 
 function defaultReason(): unknown {

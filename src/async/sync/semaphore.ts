@@ -19,7 +19,8 @@ interface PermitWaiter {
 /** A counting semaphore with FIFO waiters. */
 export class Semaphore {
   #available: number;
-  readonly #waiters = new WaitQueue<PermitWaiter>();
+  /** Created by the first wait. */
+  #waiters: WaitQueue<PermitWaiter> | undefined;
 
   constructor(permits: number) {
     if (!(permits > 0)) {
@@ -33,7 +34,7 @@ export class Semaphore {
   }
 
   get waiting(): number {
-    return this.#waiters.size;
+    return this.#waiters?.size ?? 0;
   }
 
   tryAcquire(): Permit | undefined {
@@ -49,10 +50,10 @@ export class Semaphore {
       const permit = this.tryAcquire();
       if (permit !== undefined) return resolve(permit);
       const waiter: PermitWaiter = { isDone: false, resolve, stop: () => {} };
-      this.#waiters.add(waiter);
+      (this.#waiters ??= new WaitQueue()).add(waiter);
       waiter.stop = deadline.onExpired(action, (reason) => {
         waiter.isDone = true;
-        this.#waiters.recordDone();
+        this.#waiters?.recordDone();
         reject(reason);
       });
     });
@@ -63,7 +64,7 @@ export class Semaphore {
     const release = (): void => {
       if (!isHeld) return;
       isHeld = false;
-      const next = this.#waiters.size === 0 ? undefined : this.#waiters.dequeue(1)[0];
+      const next = this.waiting === 0 ? undefined : this.#waiters?.dequeue(1)[0];
       if (next === undefined) {
         this.#available++;
         return;

@@ -32,6 +32,8 @@ export class WaitQueue<Waiter extends QueueEntry> {
   /** Must be called after a queued waiter sets `isDone`. */
   recordDone(): void {
     this.#size--;
+    // Waiters that come and go one at a time need no compaction.
+    if (this.#waiters.at(-1)?.isDone === true) this.#waiters.pop();
     this.#compactIfSparse();
   }
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { nativeSignal, onAborted } from "../sync/abort.ts";
+import { type AbortListener, listenToAbort, nativeSignal, onAborted, onListenerDone } from "../sync/abort.ts";
 import { Canceler } from "../sync/canceler.ts";
-import type { Clock } from "./clock.ts";
+import type { Clock, Timer } from "./clock.ts";
 import { TimeoutError } from "../../errors.ts";
 
 /**
@@ -144,19 +144,11 @@ export class Deadline {
       callback(this.timeoutError(action));
       return noop;
     }
-    const stop = (): void => {
-      timer?.cancel();
-      stopListening?.();
-    };
-    const timer = remainingMs === Infinity ? undefined : timers.timer(remainingMs, () => {
-      stop();
-      callback(this.timeoutError(action));
-    });
-    const stopListening = signal && onAborted(signal, () => {
-      timer?.cancel();
-      callback(signal.reason);
-    });
-    return stop;
+    const listener = new ExpiryListener(signal, callback);
+    if (remainingMs !== Infinity) {
+      listener.timer = timers.timer(remainingMs, () => listener.notify(this.timeoutError(action)));
+    }
+    return () => listener.stop();
   }
 
   /** @deprecated Use `onExpired()`. */
@@ -182,6 +174,40 @@ export class Deadline {
         this.onExpired(action, reject);
       }
     });
+  }
+}
+
+/** Calls back once, for a timer or for an abort. */
+class ExpiryListener implements AbortListener {
+  isDone = false;
+  timer: Timer | undefined;
+  readonly #signal: AbortSignal | undefined;
+  #callback: (reason: unknown) => void;
+
+  constructor(signal: AbortSignal | undefined, callback: (reason: unknown) => void) {
+    this.#signal = signal;
+    this.#callback = callback;
+    if (signal !== undefined) listenToAbort(signal, this);
+  }
+
+  onAbort(): void {
+    this.notify(this.#signal?.reason);
+  }
+
+  notify(reason: unknown): void {
+    const callback = this.#callback;
+    this.stop();
+    callback(reason);
+  }
+
+  stop(): void {
+    if (this.isDone) return;
+    this.isDone = true;
+    this.timer?.cancel();
+    // The signal removes its listeners lazily.
+    this.timer = undefined;
+    this.#callback = noop;
+    if (this.#signal !== undefined) onListenerDone(this.#signal);
   }
 }
 

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Clock, Timer } from "./clock.ts";
-import { onAborted } from "../sync/abort.ts";
+import { type AbortListener, listenToAbort, onListenerDone } from "../sync/abort.ts";
+import { WaitQueue } from "../sync/wait_queue.ts";
 import type { Deadline } from "./deadline.ts";
 import { DeadlineHeap, type HeapEntry } from "./deadline_heap.ts";
 
@@ -68,14 +69,19 @@ export class DeadlineTimer {
 }
 
 /** A wait whose deadline {@linkcode SharedDeadlines} enforces. */
-export abstract class DeadlineWaiter implements HeapEntry {
+export abstract class DeadlineWaiter implements HeapEntry, AbortListener {
   heapIndex = -1;
   isDone = false;
   readonly deadline: Deadline;
-  stopListening: (() => void) | undefined;
+  owner: SharedDeadlines | undefined;
 
   constructor(deadline: Deadline) {
     this.deadline = deadline;
+  }
+
+  onAbort(): void {
+    this.owner?.stop(this);
+    this.onExpired(this.deadline.token?.reason);
   }
 
   /** Called once on expiry or abort, with the timeout error or the abort reason. */
@@ -86,7 +92,9 @@ export abstract class DeadlineWaiter implements HeapEntry {
 export class SharedDeadlines {
   readonly #action: string;
   readonly #deadlineTimer: DeadlineTimer;
-  readonly #waiters = new DeadlineHeap<DeadlineWaiter>();
+  /** The waits that started since the timer last fired. Most end before it fires again, so they are not sorted. */
+  readonly #recent = new WaitQueue<DeadlineWaiter>();
+  readonly #sorted = new DeadlineHeap<DeadlineWaiter>();
 
   /** `action` describes the wait in timeout errors. */
   constructor(clock: Clock, action: string) {
@@ -97,8 +105,9 @@ export class SharedDeadlines {
   /** Starts a wait. Its deadline must not have expired yet. */
   start(waiter: DeadlineWaiter): void {
     const { token: signal, at } = waiter.deadline;
-    if (signal !== undefined) this.#listen(waiter, signal);
-    this.#waiters.add(waiter, at);
+    if (signal !== undefined) listenToAbort(signal, waiter);
+    waiter.owner = this;
+    this.#recent.add(waiter);
     this.#deadlineTimer.arm(at);
   }
 
@@ -106,9 +115,11 @@ export class SharedDeadlines {
   stop(waiter: DeadlineWaiter): boolean {
     if (waiter.isDone) return false;
     waiter.isDone = true;
-    waiter.stopListening?.();
-    this.#waiters.remove(waiter);
-    if (this.#waiters.size === 0) this.#deadlineTimer.unref();
+    const { token: signal } = waiter.deadline;
+    if (signal !== undefined) onListenerDone(signal);
+    if (waiter.heapIndex < 0) this.#recent.recordDone();
+    else this.#sorted.remove(waiter);
+    if (this.#recent.size + this.#sorted.size === 0) this.#deadlineTimer.unref();
     return true;
   }
 
@@ -117,21 +128,14 @@ export class SharedDeadlines {
     this.#deadlineTimer.stop();
   }
 
-  #listen(waiter: DeadlineWaiter, signal: AbortSignal): void {
-    waiter.stopListening = onAborted(signal, () => this.#fail(waiter, signal.reason));
-  }
-
   /** Fails the expired waits and returns the earliest remaining deadline. */
   #expire(now: number): number {
+    for (const waiter of this.#recent.dequeue(Infinity)) this.#sorted.add(waiter, waiter.deadline.at);
     for (;;) {
-      const waiter = this.#waiters.takeExpired(now);
-      if (waiter === undefined) return this.#waiters.earliestAt;
-      this.#fail(waiter, waiter.deadline.timeoutError(this.#action));
+      const waiter = this.#sorted.first;
+      if (waiter === undefined || waiter.deadline.at > now) return this.#sorted.earliestAt;
+      this.stop(waiter);
+      waiter.onExpired(waiter.deadline.timeoutError(this.#action));
     }
-  }
-
-  #fail(waiter: DeadlineWaiter, reason: unknown): void {
-    this.stop(waiter);
-    waiter.onExpired(reason);
   }
 }
