@@ -43,7 +43,7 @@ export function createTxnLayers(
 ): TxnCoreLayers {
   const { environment, observe } = settings;
   const clock = new LockClock(
-    { timestamp: (operation) => pd.tso.timestamp(operation.deadline, operation) },
+    (operation, listener) => pd.tso.timestamp(operation.deadline, operation, listener),
     observe,
   );
   const background = new Background((name, cause) => {

@@ -46,30 +46,48 @@ import type { TsoRoute, TsoSource } from "./source.ts";
 import { type DecodedTso, openTsoStream, type TsoStream } from "./stream.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
 
+/** Learns of a timestamp just before its caller does. */
+export interface TimestampListener {
+  /** `requestedAt` is the local time of the call. */
+  onTimestamp(ts: Timestamp, requestedAt: number): void;
+}
+
+interface TsoCall {
+  readonly operation: Operation | undefined;
+  readonly listener: TimestampListener | undefined;
+  readonly resolve: (timestamp: Timestamp) => void;
+  readonly reject: (error: unknown) => void;
+}
+
 class TsoWaiter extends DeadlineWaiter {
   readonly operation: Operation | undefined;
   readonly startedAt: number;
-  readonly promise: Promise<Timestamp>;
-  readonly resolve: (timestamp: Timestamp) => void;
-  readonly reject: (error: unknown) => void;
+  readonly reject: TsoCall["reject"];
   /** Whether its batch is in flight. */
   isSent = false;
   /** The latest failure, reported as the cause of a timeout. */
   lastError: unknown;
   readonly #queue: WaitQueue<TsoWaiter>;
+  readonly #listener: TimestampListener | undefined;
+  readonly #resolve: TsoCall["resolve"];
 
   constructor(
     deadline: Deadline,
-    { operation, queue }: { readonly operation: Operation | undefined; readonly queue: WaitQueue<TsoWaiter> },
+    queue: WaitQueue<TsoWaiter>,
+    { operation, listener, resolve, reject }: TsoCall,
   ) {
     super(deadline);
     this.operation = operation;
     this.startedAt = deadline.clock.now();
-    this.#queue = queue;
-    const { promise, resolve, reject } = Promise.withResolvers<Timestamp>();
-    this.promise = promise;
-    this.resolve = resolve;
     this.reject = reject;
+    this.#queue = queue;
+    this.#listener = listener;
+    this.#resolve = resolve;
+  }
+
+  resolve(ts: Timestamp): void {
+    this.#listener?.onTimestamp(ts, this.startedAt);
+    this.#resolve(ts);
   }
 
   onExpired(reason: unknown): void {
@@ -138,37 +156,36 @@ export class Tso {
   }
 
   /** Returns a timestamp larger than all earlier ones. */
-  timestamp(deadline: Deadline, operation?: Operation): Promise<Timestamp> {
+  timestamp(deadline: Deadline, operation?: Operation, listener?: TimestampListener): Promise<Timestamp> {
     const { tracing } = this.#conn.options;
-    return tracing === undefined
-      ? this.#wait(deadline, operation)
-      : this.#waitInSpan(tracing, deadline, operation);
+    const wait = (resolve: TsoCall["resolve"], reject: TsoCall["reject"]): void =>
+      this.#enqueue(new TsoWaiter(deadline, this.#waiters, { operation, listener, resolve, reject }));
+    return tracing === undefined ? new Promise(wait) : this.#waitInSpan(tracing, () => new Promise(wait));
   }
 
-  #waitInSpan(tracing: Tracing, deadline: Deadline, operation: Operation | undefined): Promise<Timestamp> {
+  #waitInSpan(tracing: Tracing, wait: () => Promise<Timestamp>): Promise<Timestamp> {
     const attributes = { "rpc.method": "Tso" };
     return tracing.run("Tso", {
       isClient: true,
       attributes,
       work: async (span) => {
-        const timestamp = await this.#wait(deadline, operation);
+        const timestamp = await wait();
         span.setAttributes(serverAttributes(this.#lastAddress));
         return timestamp;
       },
     });
   }
 
-  #wait(deadline: Deadline, operation: Operation | undefined): Promise<Timestamp> {
-    if (this.#isClosed) return Promise.reject(closedError());
-    const waiter = new TsoWaiter(deadline, { operation, queue: this.#waiters });
-    if (deadline.isAborted) waiter.reject(deadline.token?.reason);
+  #enqueue(waiter: TsoWaiter): void {
+    const { deadline } = waiter;
+    if (this.#isClosed) waiter.reject(closedError());
+    else if (deadline.isAborted) waiter.reject(deadline.token?.reason);
     else if (waiter.startedAt >= deadline.at) waiter.reject(deadline.timeoutError(ACTION));
     else {
       this.#deadlines.start(waiter);
       this.#waiters.add(waiter);
       this.#schedule();
     }
-    return waiter.promise;
   }
 
   /** Rejects all waiters with `closed`. Idempotent. */

@@ -3,6 +3,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
+import type { TimestampListener } from "../../pd/tso/tso.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { Oracle } from "../session.ts";
 
@@ -12,19 +13,22 @@ export interface TsoSample {
   readonly at: number;
 }
 
+/** Fetches a new timestamp, and passes it to the listener before it resolves. */
+export type TimestampSource = (operation: Operation, listener: TimestampListener) => Promise<Timestamp>;
+
 /**
  * The clock for lock TTL checks. It uses TSO time, never local time, and briefly caches the last timestamp. A
  * cached timestamp can lag, which only delays expiry; it is never ahead, which would expire a live lock.
  */
-export class LockClock implements Oracle {
-  readonly #oracle: Oracle;
+export class LockClock implements Oracle, TimestampListener {
+  readonly #source: TimestampSource;
   readonly #observe: Observer;
   #last: TsoSample | undefined;
   /** The first timestamp received. */
   first: Timestamp | undefined;
 
-  constructor(oracle: Oracle, observe: Observer) {
-    this.#oracle = oracle;
+  constructor(source: TimestampSource, observe: Observer) {
+    this.#source = source;
     this.#observe = observe;
   }
 
@@ -39,13 +43,13 @@ export class LockClock implements Oracle {
 
   /** Fetches a new timestamp and caches it. */
   timestamp(operation: Operation): Promise<Timestamp> {
-    // Taken before the request, so that the age is never underestimated.
-    const at = operation.environment.clock.now();
-    return this.#oracle.timestamp(operation).then((ts) => {
-      this.first ??= ts;
-      if (this.#last === undefined || ts > this.#last.ts) this.#last = { ts, at };
-      return ts;
-    });
+    return this.#source(operation, this);
+  }
+
+  /** `at` precedes the request, so that the age is never underestimated. */
+  onTimestamp(ts: Timestamp, at: number): void {
+    this.first ??= ts;
+    if (this.#last === undefined || ts > this.#last.ts) this.#last = { ts, at };
   }
 
   /** Like {@linkcode LockClock.assertIssued}, but also rejects a Unix time passed as a timestamp. */

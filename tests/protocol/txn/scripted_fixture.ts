@@ -14,7 +14,7 @@ import type { ClientOptions } from "../../../src/config/client_options.ts";
 import { resolveSettings } from "../../../src/config/settings.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
-import { LockClock } from "../../../src/txn/locks/lock_clock.ts";
+import { createLockClock } from "../../helpers/lock_clock.ts";
 import { LockResolver } from "../../../src/txn/locks/lock_resolver.ts";
 import { SafePointCache } from "../../../src/txn/snapshot/safe_point.ts";
 import { openSnapshot, type Snapshot } from "../../../src/txn/snapshot/snapshot.ts";
@@ -88,7 +88,7 @@ export function scriptedFixture(
     events.push({ type: "warning", message: "background", cause })
   );
   const timestamps = { requests: 0, fails: false };
-  const lockClock = new LockClock({
+  const lockClock = createLockClock({
     timestamp: () => {
       timestamps.requests++;
       if (timestamps.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));

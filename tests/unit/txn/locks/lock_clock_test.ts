@@ -8,7 +8,8 @@ import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import type { ClientEvent } from "../../../../src/observe/events.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
-import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
+import type { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
+import { createLockClock } from "../../../helpers/lock_clock.ts";
 import { type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { operationOn } from "../../../helpers/fake_regions.ts";
 import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
@@ -29,7 +30,7 @@ function setUp(): Fixture {
   const events: ClientEvent[] = [];
   const responses: (Timestamp | Error)[] = [];
   let requests = 0;
-  const locks = new LockClock({
+  const locks = createLockClock({
     timestamp: (operation) => {
       requests++;
       const response = responses.shift();

@@ -9,7 +9,7 @@ import { TikvError } from "../../../../src/errors.ts";
 import type { ClientEvent } from "../../../../src/observe/events.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
-import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
+import { createLockClock } from "../../../helpers/lock_clock.ts";
 import { SafeTsCache, type SafeTsStore, StaleTsProvider } from "../../../../src/txn/snapshot/stale_read.ts";
 import { logicalOf, physicalMsOf, type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
@@ -30,7 +30,7 @@ class Fixture {
   storeCalls: bigint[] = [];
   respond: (id: bigint) => bigint | Promise<bigint> = () => 0n;
 
-  readonly lockClock = new LockClock({
+  readonly lockClock = createLockClock({
     timestamp: async () => {
       this.requests++;
       const ts = timestampOf(BigInt(this.clock.now()), 7n);
