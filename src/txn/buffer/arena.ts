@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Flat storage of the write buffer: byte arenas, and one row of five 32-bit integers per entry.
 
-import { copyInto } from "../../bytes/concat.ts";
+import { copyInto, copyRange, EMPTY, MAX_CHEAP_BYTES } from "../../bytes/concat.ts";
 import { pooledArray, pooledInt32Array } from "../../bytes/pool.ts";
 import { nonPretenuredArray } from "../../bytes/pretenure.ts";
 import type { KeyFlags } from "./key_flags.ts";
@@ -11,7 +11,9 @@ import type { KeyFlags } from "./key_flags.ts";
  * address holds the offset in its low 20 bits and the block index above them.
  */
 export class ByteArena {
-  readonly #blocks: Uint8Array[] = nonPretenuredArray();
+  // Most arenas have one block, and need no list.
+  #firstBlock = EMPTY;
+  #laterBlocks: Uint8Array[] | undefined;
   // The current block, free from `#offset` to `#end`. Large strings get dedicated blocks.
   #currentBlock = -1;
   #offset = 0;
@@ -31,23 +33,26 @@ export class ByteArena {
     }
     const offset = this.#offset;
     this.#offset = offset + length;
-    copyInto(this.#blocks[this.#currentBlock] as Uint8Array, offset, bytes);
-    return this.#currentBlock * MAX_BLOCK_BYTES + offset;
+    const address = this.#currentBlock * MAX_BLOCK_BYTES + offset;
+    copyInto(this.#blockAt(address), offset, bytes);
+    return address;
   }
 
   /** Frees all blocks, which invalidates every address. Existing views stay intact. */
   clear(): void {
-    this.#blocks.length =
-      this.#offset =
-      this.#end =
-      this.#capacity =
-        0;
+    this.#firstBlock = EMPTY;
+    this.#laterBlocks = undefined;
+    this.#offset = this.#end = this.#capacity = 0;
     this.#currentBlock = -1;
   }
 
+  /** Returns a string as a view, or as a copy if that is cheaper. */
   view(address: number, length: number): Uint8Array {
     const offset = address & OFFSET_MASK;
-    return this.#blockAt(address).subarray(offset, offset + length);
+    const block = this.#blockAt(address);
+    return block.length <= MAX_CHEAP_BYTES
+      ? copyRange(block, offset, length)
+      : block.subarray(offset, offset + length);
   }
 
   /** Compares a string with `other` lexicographically, starting at offset `from`. */
@@ -93,7 +98,8 @@ export class ByteArena {
   }
 
   #blockAt(address: number): Uint8Array {
-    return this.#blocks[Math.floor(address / MAX_BLOCK_BYTES)] as Uint8Array;
+    if (address < MAX_BLOCK_BYTES) return this.#firstBlock;
+    return this.#laterBlocks?.[Math.floor(address / MAX_BLOCK_BYTES) - 1] as Uint8Array;
   }
 
   /** Block sizes double, so small buffers stay small and large ones need few blocks. */
@@ -101,21 +107,25 @@ export class ByteArena {
     let size = Math.min(MAX_BLOCK_BYTES, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));
     while (size < minBytes) size *= 2;
     if (this.#currentBlock < 0 && minBytes <= FIRST_BLOCK_BYTES) size = FIRST_BLOCK_BYTES;
-    this.#currentBlock = this.#addBlock(size <= MAX_POOLED_BYTES ? pooledArray(size) : new Uint8Array(size));
+    const isPooled = size > MAX_CHEAP_BYTES && size <= MAX_POOLED_BYTES;
+    this.#currentBlock = this.#addBlock(isPooled ? pooledArray(size) : new Uint8Array(size));
     this.#offset = 0;
     this.#end = size;
   }
 
   #addBlock(block: Uint8Array): number {
     this.#capacity += block.length;
-    return this.#blocks.push(block) - 1;
+    if (this.#firstBlock !== EMPTY) return (this.#laterBlocks ??= nonPretenuredArray()).push(block);
+    this.#firstBlock = block;
+    return 0;
   }
 }
 
 /** A growable, zero-filled array of 32-bit integers. Fixed-size blocks avoid copying and over-allocation. */
 export class ChunkedInt32Array {
   // Only the first block is resized, until it reaches `BLOCK_LENGTH`.
-  readonly #blocks: Int32Array<ArrayBuffer>[] = nonPretenuredArray();
+  #firstBlock: Int32Array = NO_INTEGERS;
+  #laterBlocks: Int32Array[] | undefined;
   #length = 0;
 
   get capacityBytes(): number {
@@ -127,24 +137,29 @@ export class ChunkedInt32Array {
   }
 
   get(index: number): number {
-    return (this.#blocks[index >>> BLOCK_BITS] as Int32Array)[index & BLOCK_MASK] as number;
+    return this.#blockAt(index)[index & BLOCK_MASK] as number;
   }
 
   set(index: number, value: number): void {
-    (this.#blocks[index >>> BLOCK_BITS] as Int32Array)[index & BLOCK_MASK] = value;
+    this.#blockAt(index)[index & BLOCK_MASK] = value;
+  }
+
+  #blockAt(index: number): Int32Array {
+    return index < BLOCK_LENGTH
+      ? this.#firstBlock
+      : this.#laterBlocks?.[(index >>> BLOCK_BITS) - 1] as Int32Array;
   }
 
   #grow(): void {
-    const first = this.#blocks[0];
-    const isFullSize = this.#length >= BLOCK_LENGTH;
-    const length = isFullSize ? BLOCK_LENGTH : Math.max(INITIAL_LENGTH, this.#length * 4);
-    const block = pooledInt32Array(length);
-    if (isFullSize) this.#blocks.push(block);
-    else {
-      if (first !== undefined) block.set(first);
-      this.#blocks[0] = block;
+    if (this.#length >= BLOCK_LENGTH) {
+      (this.#laterBlocks ??= []).push(new Int32Array(BLOCK_LENGTH));
+      this.#length += BLOCK_LENGTH;
+      return;
     }
-    this.#length = this.#blocks.length > 1 ? this.#length + BLOCK_LENGTH : block.length;
+    const block = pooledInt32Array(Math.max(INITIAL_LENGTH, this.#length * 4));
+    if (this.#length > 0) block.set(this.#firstBlock);
+    this.#firstBlock = block;
+    this.#length = block.length;
   }
 }
 
@@ -314,6 +329,7 @@ const BLOCK_BITS = 14;
 const BLOCK_LENGTH = 2 ** BLOCK_BITS;
 const BLOCK_MASK = BLOCK_LENGTH - 1;
 const INITIAL_LENGTH = 16;
+const NO_INTEGERS = new Int32Array(0);
 
 const MAX_BLOCK_BYTES = 1 << 20;
 const OFFSET_MASK = MAX_BLOCK_BYTES - 1;

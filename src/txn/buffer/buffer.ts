@@ -8,7 +8,7 @@
 import { EMPTY } from "../../bytes/concat.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
-import { assertFits, type BufferLimits, toBufferLimits } from "./buffer_limits.ts";
+import { assertFits, type BufferLimits, CheckedLimits } from "./buffer_limits.ts";
 import { type EntryStates, NO_VALUE } from "./arena.ts";
 import {
   type BufferEntry,
@@ -16,6 +16,7 @@ import {
   BufferStore,
   type BufferView,
   copyWrite,
+  EntryCursor,
   IdCursor,
   type PendingWrite,
   pendingWriteOf,
@@ -45,7 +46,7 @@ export interface BufferFreeze extends Disposable {
  * and returned bytes are never overwritten by later writes.
  */
 export class WriteBuffer implements BufferView {
-  #limits: Readonly<Record<keyof BufferLimits, number>>;
+  #limits: CheckedLimits;
   readonly #hint: string | undefined;
   readonly #onMemoryChange: ((memoryBytes: number) => void) | undefined;
   #store: BufferStore = new BufferStore();
@@ -60,7 +61,7 @@ export class WriteBuffer implements BufferView {
 
   /** Throws a `RangeError` if a limit is negative or NaN. */
   constructor(options: WriteBufferOptions = {}) {
-    this.#limits = toBufferLimits(options);
+    this.#limits = new CheckedLimits(options);
     this.#hint = options.hint;
     this.#onMemoryChange = options.onMemoryChange;
   }
@@ -166,7 +167,7 @@ export class WriteBuffer implements BufferView {
 
   /** Lifts the limits, for keys that the client adds on its own. */
   liftLimits(): void {
-    this.#limits = toBufferLimits({});
+    this.#limits = new CheckedLimits({});
   }
 
   /** Opens a stage, whose writes can be undone together, and returns its handle. */
@@ -229,6 +230,12 @@ export class WriteBuffer implements BufferView {
       const write = pendingWriteOf(store, states, id);
       yield { key: store.key(id), flags: states.flags(id), write };
     }
+  }
+
+  /** Returns a cursor over all entries, for the commit. The buffer must not change while it is in use. */
+  cursor(): EntryCursor {
+    this.#assertHasValues("read a value");
+    return new EntryCursor(this.#store);
   }
 
   /**

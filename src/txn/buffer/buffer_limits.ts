@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
 import { maxValueLength } from "../../plan/size_limits.ts";
 
 /** Size limits of a write buffer. All are unlimited by default, as in client-go. */
@@ -25,15 +24,18 @@ export interface WriteSizes {
   readonly hint?: string | undefined;
 }
 
-/** Fills in the defaults. Throws a `RangeError` if a limit is negative or NaN. */
-export function toBufferLimits(limits: BufferLimits): Readonly<Record<keyof BufferLimits, number>> {
-  const { maxEntryBytes = Infinity, maxTotalBytes = Infinity, maxKeys = Infinity } = limits;
-  return {
-    ...NO_PRETENURE,
-    maxEntryBytes: checkLimit("maxEntryBytes", maxEntryBytes),
-    maxTotalBytes: checkLimit("maxTotalBytes", maxTotalBytes),
-    maxKeys: checkLimit("maxKeys", maxKeys),
-  };
+/** Limits with their defaults. Not a literal, which V8 would pretenure; see `bytes/pretenure.ts`. */
+export class CheckedLimits {
+  readonly maxEntryBytes: number;
+  readonly maxTotalBytes: number;
+  readonly maxKeys: number;
+
+  /** Throws a `RangeError` if a limit is negative or NaN. */
+  constructor({ maxEntryBytes = Infinity, maxTotalBytes = Infinity, maxKeys = Infinity }: BufferLimits) {
+    this.maxEntryBytes = checkLimit("maxEntryBytes", maxEntryBytes);
+    this.maxTotalBytes = checkLimit("maxTotalBytes", maxTotalBytes);
+    this.maxKeys = checkLimit("maxKeys", maxKeys);
+  }
 }
 
 function checkLimit(name: keyof BufferLimits, limit: number): number {
@@ -46,7 +48,7 @@ function checkLimit(name: keyof BufferLimits, limit: number): number {
  * the total size only after applying the write.
  */
 export function assertFits(
-  { maxEntryBytes, maxTotalBytes, maxKeys }: Readonly<Record<keyof BufferLimits, number>>,
+  { maxEntryBytes, maxTotalBytes, maxKeys }: CheckedLimits,
   { keyCount, sizeBytes, keyBytes, valueBytes, replacedBytes, hint }: WriteSizes,
 ): void {
   if (keyBytes > MAX_KEY_BYTES) throw tooLargeError("the key", keyBytes, `${MAX_KEY_BYTES} bytes`);

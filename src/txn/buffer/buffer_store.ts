@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { compareBytes } from "../../bytes/compare.ts";
-import type { KeyRange } from "../../bytes/key_range.ts";
+import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import {
   ByteArena,
   ChunkedInt32Array,
@@ -12,7 +12,7 @@ import {
 } from "./arena.ts";
 import { type IndexPosition, KeyIndex } from "./key_index.ts";
 import type { UndoLog } from "./undo_log.ts";
-import { copyBytes } from "../../bytes/concat.ts";
+import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import type { KeyFlags } from "./key_flags.ts";
 
 /**
@@ -168,6 +168,37 @@ export class IdCursor {
     }
     const key = this.#index.key(this.#id);
     return isReverse ? index.seekBefore(key) : firstAfter(index, key);
+  }
+}
+
+/** Visits every entry in key order, including lock-only ones. No key may be added meanwhile. */
+export class EntryCursor implements BufferEntry {
+  key: Uint8Array = EMPTY;
+  flags: KeyFlags = 0;
+  readonly #store: BufferStore;
+  /** Undefined if the keys were added in order, and need no sorting. */
+  readonly #ids: IdCursor | undefined;
+  #id = 0;
+
+  constructor(store: BufferStore) {
+    this.#store = store;
+    this.#ids = store.index.isAscending ? undefined : new IdCursor(store, ALL_KEYS, false);
+  }
+
+  get write(): PendingWrite {
+    return pendingWriteOf(this.#store, this.#store.states, this.#id);
+  }
+
+  /** Moves to the next entry. Returns false at the end, after which it must not be called again. */
+  next(): boolean {
+    const { index, states } = this.#store;
+    do {
+      this.#id = this.#ids?.next() ?? this.#id + 1;
+      if (this.#id === 0 || this.#id > index.count) return false;
+    } while (!states.isPresent(this.#id));
+    this.key = index.key(this.#id);
+    this.flags = states.flags(this.#id);
+    return true;
   }
 }
 

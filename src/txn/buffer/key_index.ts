@@ -12,13 +12,12 @@ import { sortKeys } from "./key_sort.ts";
 export class KeyIndex {
   readonly #keys: KeyList;
   readonly #table: KeyHashTable;
-  readonly #order: KeyOrder;
+  #lazyOrder: KeyOrder | undefined;
 
   /** `metadata` holds fixed-width fields per key ID. `EntryStates` may keep its fields in the same array. */
   constructor(metadata: ChunkedInt32Array = new ChunkedInt32Array()) {
     this.#keys = new KeyList(metadata);
     this.#table = new KeyHashTable(this.#keys);
-    this.#order = new KeyOrder(this.#keys, this.#table);
   }
 
   /** The number of keys. Each insert changes it and invalidates all positions. */
@@ -27,7 +26,12 @@ export class KeyIndex {
   }
 
   get capacityBytes(): number {
-    return this.#keys.capacityBytes + this.#table.capacityBytes + this.#order.capacityBytes;
+    return this.#keys.capacityBytes + this.#table.capacityBytes + (this.#lazyOrder?.capacityBytes ?? 0);
+  }
+
+  /** Whether the IDs are in key order. */
+  get isAscending(): boolean {
+    return this.#keys.count < 2 || this.#table.order === "ascending";
   }
 
   /** Returns a key's ID, or 0. */
@@ -84,6 +88,10 @@ export class KeyIndex {
 
   before(position: IndexPosition): IndexPosition {
     return this.#order.before(position);
+  }
+
+  get #order(): KeyOrder {
+    return this.#lazyOrder ??= new KeyOrder(this.#keys, this.#table);
   }
 }
 

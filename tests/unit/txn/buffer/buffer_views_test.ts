@@ -275,3 +275,22 @@ test("[TXN-055] entries() yields every untouched key once and in order under con
     { numRuns: 300, seed: 20_261_124 },
   );
 });
+
+test("cursor() visits the same entries as entries(), in any order of writes", () => {
+  const step = fc.tuple(fc.nat(40), fc.constantFrom("put", "delete", "lock", "undo"));
+  fc.assert(fc.property(fc.array(step, { maxLength: 40 }), fc.constantFrom(-1, 0, 1), (steps, direction) => {
+    const buffer = new WriteBuffer();
+    for (const [byte, action] of steps.toSorted(([x], [y]) => (x - y) * direction)) {
+      const [key, checkpoint] = [Uint8Array.of(byte), buffer.checkpoint()];
+      if (action === "delete") buffer.delete(key);
+      else if (action === "lock") buffer.updateFlags(key, ["locked"]);
+      else buffer.put(key, new Uint8Array(100).fill(byte));
+      if (action === "undo") buffer.revert(checkpoint);
+    }
+    const visited: BufferEntry[] = [];
+    for (const entry = buffer.cursor(); entry.next();) {
+      visited.push({ key: entry.key, flags: entry.flags, write: entry.write });
+    }
+    assert.deepEqual(visited, [...buffer.entries(undefined, { lockOnly: true })]);
+  }));
+});
