@@ -3,11 +3,11 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import type { Timers } from "../async/time/shared_timers.ts";
-import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import type { TikvError } from "../errors.ts";
-import { beginTransaction, type TransactionHost } from "./begin.ts";
+import { type BeginArguments, beginTransaction, type TransactionHost } from "./begin.ts";
 import { confirmLockValues } from "./contention/pre_locks.ts";
 import { Reservation } from "./contention/reservation.ts";
+import type { ReservationOptions } from "./contention/reservation_plan.ts";
 import type { Attempt, AttemptPlan, RetryOptions } from "./retry.ts";
 import type { Transaction } from "./transaction/api.ts";
 import type { TransactionCore } from "./transaction/core.ts";
@@ -36,38 +36,17 @@ export class Attempts implements RetryOptions<Transaction> {
     this.#settings = settings;
   }
 
-  begin({ number, isEscalated }: AttemptPlan, operation: Operation): Promise<Attempt<Transaction>> {
-    const host = this.#host;
-    const isPessimistic = this.#settings.isPessimistic || isEscalated;
-    const canRetry = number < this.maxAttempts;
+  begin(plan: AttemptPlan, operation: Operation): Promise<Attempt<Transaction>> {
     const prediction = this.#reservation?.next;
-    const hooks = this.#reservation = new Reservation({
-      ...NO_PRETENURE,
-      contention: host.contention,
-      prediction,
-      canRetry,
-      canLock: this.#settings.pipelined === undefined,
-      hasPrivatePrimary: isPessimistic || !canRetry,
-    });
-    const open = (): Promise<Attempt<Transaction>> => {
-      const settings = attemptSettings(this.#settings, {
-        isPessimistic,
-        canRetry,
-        hasPreLocks: hooks.hasPreLocks,
-      });
-      return beginTransaction(host, { settings, hooks }, operation).then((core) => {
-        // A retry has been admitted before, and goes ahead of new calls.
-        if (number > 1) operation.work.start();
-        return new TransactionAttempt(host, { core, hooks, isPredicted: prediction !== undefined });
-      });
-    };
-    if (prediction === undefined) return open();
+    const start = new AttemptStart(this.#host, { plan, prediction, settings: this.#settings });
+    this.#reservation = start.hooks;
+    if (prediction === undefined) return beginTransaction(this.#host, start, operation);
     const deadline = operation.deadline.withSignal(this.closing);
     return measureStep(
-      { details: this.#settings.details, session: host.session },
+      { details: this.#settings.details, session: this.#host.session },
       { step: "lock" },
-      () => hooks.reserve(prediction, deadline, { isEscalated }),
-    ).then(open);
+      () => start.hooks.reserve(prediction, deadline, plan),
+    ).then(() => beginTransaction(this.#host, start, operation));
   }
 
   skipsBackoff(error: TikvError): boolean {
@@ -97,6 +76,63 @@ export function attemptSettings(
   const isSame = isPessimistic === settings.isPessimistic && abortOnLockWait === settings.abortOnLockWait &&
     rangeLockRole === settings.rangeLockRole;
   return isSame ? settings : { ...settings, isPessimistic, abortOnLockWait, rangeLockRole };
+}
+
+/** An attempt before it has a transaction. */
+class AttemptStart implements ReservationOptions, BeginArguments<TransactionAttempt> {
+  readonly prediction: ReservationOptions["prediction"];
+  readonly hooks: Reservation;
+  readonly #host: TransactionHost;
+  readonly #settings: RetriedSettings;
+  readonly #number: number;
+  readonly #isPessimistic: boolean;
+
+  constructor(
+    host: TransactionHost,
+    { plan, prediction, settings }: Pick<ReservationOptions, "prediction"> & {
+      readonly plan: AttemptPlan;
+      readonly settings: RetriedSettings;
+    },
+  ) {
+    this.prediction = prediction;
+    this.#host = host;
+    this.#settings = settings;
+    this.#number = plan.number;
+    this.#isPessimistic = settings.isPessimistic || plan.isEscalated;
+    this.hooks = new Reservation(this);
+  }
+
+  get contention(): ReservationOptions["contention"] {
+    return this.#host.contention;
+  }
+
+  get canRetry(): boolean {
+    return this.#number < this.#settings.maxAttempts;
+  }
+
+  get canLock(): boolean {
+    return this.#settings.pipelined === undefined;
+  }
+
+  get hasPrivatePrimary(): boolean {
+    return this.#isPessimistic || !this.canRetry;
+  }
+
+  /** Final once the reservation has chosen its pre-locks. */
+  get settings(): RetriedSettings {
+    const { canRetry, hooks: { hasPreLocks } } = this;
+    return attemptSettings(this.#settings, { isPessimistic: this.#isPessimistic, canRetry, hasPreLocks });
+  }
+
+  onBegun(core: TransactionCore, operation: Operation): TransactionAttempt {
+    // A retry has been admitted before, and goes ahead of new calls.
+    if (this.#number > 1) operation.work.start();
+    return new TransactionAttempt(this.#host, {
+      core,
+      hooks: this.hooks,
+      isPredicted: this.prediction !== undefined,
+    });
+  }
 }
 
 class TransactionAttempt implements Attempt<Transaction> {

@@ -21,7 +21,7 @@ import type { SnapshotDependencies } from "./snapshot/snapshot_context.ts";
 import { type SnapshotSettings, txnSnapshotSettings } from "./snapshot/snapshot_options.ts";
 import { SnapshotReads } from "./snapshot/snapshot_reads.ts";
 import type { Transaction } from "./transaction/api.ts";
-import { TransactionCore } from "./transaction/core.ts";
+import { TransactionCore, type TransactionSnapshots } from "./transaction/core.ts";
 import { instrumentLockResolver, instrumentSession, measureStep } from "./transaction/instrument.ts";
 import type { TxnSettings } from "./transaction/options.ts";
 
@@ -42,17 +42,21 @@ export interface TransactionHost {
   runInNewTxn(body: (txn: Transaction) => Promise<void>): Promise<void>;
 }
 
-export interface BeginArguments {
+export interface BeginArguments<T> {
   readonly settings: TxnSettings;
   /** Set for an attempt of `client.transaction()`. */
   readonly hooks?: Reservation | undefined;
+  /** Returns the result of `beginTransaction()`. */
+  onBegun(core: TransactionCore, operation: Operation): T;
 }
 
-export async function beginTransaction(
+/** May throw synchronously. */
+export function beginTransaction<T>(
   host: TransactionHost,
-  { settings, hooks }: BeginArguments,
+  start: BeginArguments<T>,
   operation: Operation,
-): Promise<TransactionCore> {
+): Promise<T> {
+  const { settings, hooks } = start;
   const { pipelining, safePoint, clock: lockClock } = host.dependencies;
   if (settings.pipelined !== undefined && pipelining === undefined) {
     throw new TypeError('Cannot use "pipelined" with connectTxn(): use connect()');
@@ -65,24 +69,23 @@ export async function beginTransaction(
   const startedAt = new Instant(session.settings.environment.clock);
   // Allocate a new startTs even to read an older snapshot. TiKV identifies a transaction by its startTs, and
   // would confuse the writes and locks of two that share one.
-  const startTs = await measureStep(
-    { details, session },
-    { step: "begin" },
-    () => session.oracle.timestamp(operation),
-  );
-  const { startTs: readTs = startTs } = settings;
-  const pendingCheck = lockClock.assertPast(readTs, operation, "begin at");
-  if (pendingCheck !== undefined) await pendingCheck;
-  const txn = new ClientTxnContext(host, { settings, hooks, session, startTs, readTs, startedAt });
-  return new TransactionCore({
-    txn,
-    settings,
-    hooks,
-    readTs,
-    pipelining,
-    defaults: host.defaults,
-    snapshotAt: (ts) => txn.snapshotAt(ts),
-    validationSource: (ts, limitLockWait) => txn.validationSource(ts, limitLockWait),
+  const pendingTs = details === undefined
+    ? session.oracle.timestamp(operation)
+    : measureStep({ details, session }, { step: "begin" }, () => session.oracle.timestamp(operation));
+  const open = (startTs: Timestamp): T => {
+    const { startTs: readTs = startTs } = settings;
+    const txn = new ClientTxnContext(host, { settings, hooks, session, startTs, readTs, startedAt });
+    const { defaults } = host;
+    return start.onBegun(
+      new TransactionCore({ txn, settings, hooks, readTs, pipelining, defaults, snapshots: txn }),
+      operation,
+    );
+  };
+  const { startTs: olderTs } = settings;
+  if (olderTs === undefined) return pendingTs.then(open);
+  return pendingTs.then(async (startTs) => {
+    await lockClock.assertPast(olderTs, operation, "begin at");
+    return open(startTs);
   });
 }
 
@@ -94,14 +97,14 @@ function createSession(host: TransactionHost, { details }: TxnSettings, operatio
   return details === undefined ? session : instrumentSession(session, details);
 }
 
-interface BegunTransaction extends BeginArguments {
+interface BegunTransaction extends Pick<BeginArguments<unknown>, "settings" | "hooks"> {
   readonly session: TxnSession;
   readonly startTs: Timestamp;
   readonly readTs: Timestamp;
   readonly startedAt: Instant;
 }
 
-class ClientTxnContext implements TxnContext<TxnSession> {
+class ClientTxnContext implements TxnContext<TxnSession>, TransactionSnapshots {
   readonly session: TxnSession;
   readonly locks: WriteLockResolver;
   readonly startTs: Timestamp;

@@ -77,7 +77,7 @@ export async function runTransaction<H, T>(
       );
       const preparing = attempt.prepare(attemptOperation);
       if (preparing !== undefined) await preparing;
-      const value = await runCallback(body, { attempt, options }, attemptOperation);
+      const value = await new CallbackRun(attempt, options, attemptOperation).start(body);
       await attempt.finish(attemptOperation);
       return value;
     } catch (cause) {
@@ -87,11 +87,7 @@ export async function runTransaction<H, T>(
       options.onEnd?.();
       operation.join(attemptOperation);
     }
-    const { error, isRolledBack } = failure;
-    if (operation.deadline.isAbortReason(error)) throw error;
-    const reason = isRolledBack ? retryReasonOf(error) : undefined;
-    if (reason === undefined) throw withContext(error, { transactionAttempts: number });
-    if (number >= options.maxAttempts) throw withContext(error, { transactionAttempts: number });
+    const reason = assertRetryable(failure, { number, maxAttempts: options.maxAttempts }, operation);
     if (conflictKeysOf(reason) !== undefined) conflicts++;
     if (options.skipsBackoff?.(reason) === true) options.onRetry(reason, number, 0);
     else await waitBeforeRetry(options, { number, reason }, operation);
@@ -101,6 +97,20 @@ export async function runTransaction<H, T>(
 interface Failure {
   readonly error: unknown;
   readonly isRolledBack: boolean;
+}
+
+/** Returns the reason to retry a failed attempt, or throws its error. */
+function assertRetryable(
+  { error, isRolledBack }: Failure,
+  { number, maxAttempts }: { readonly number: number; readonly maxAttempts: number },
+  operation: Operation,
+): AnyTikvError {
+  if (operation.deadline.isAbortReason(error)) throw error;
+  const reason = isRolledBack ? retryReasonOf(error) : undefined;
+  if (reason === undefined || number >= maxAttempts) {
+    throw withContext(error, { transactionAttempts: number });
+  }
+  return reason;
 }
 
 /** Abandons a failed attempt. Returns its error, or the conflict that shows that it read inconsistent values. */
@@ -126,45 +136,73 @@ function mayDependOnReads(error: unknown, { deadline }: Operation): boolean {
 }
 
 /** Runs the callback until it settles, the deadline expires, the caller aborts or the client closes. */
-function runCallback<H, T>(
-  body: (handle: H) => Promise<T> | T,
-  { attempt, options: { closing, timers } }: {
-    readonly attempt: Attempt<H>;
-    readonly options: RetryOptions<H>;
-  },
-  operation: Operation,
-): Promise<T> {
-  operation.deadline.throwIfExpired(RUN_ACTION);
-  const running = invoke(body, attempt);
-  return new Promise((resolve, reject) => {
-    let isRunning = true;
-    let isInterrupted = false;
-    const interrupt = (reason: unknown): void => {
-      isInterrupted = true;
-      // Deferred, so that a callback that has just returned is not reported as unfinished.
-      microtask(() => {
-        stopWatching();
-        reject(isRunning ? explainTimeout(reason, attempt, operation) : reason);
+class CallbackRun<H> {
+  readonly #attempt: Attempt<H>;
+  readonly #options: RetryOptions<H>;
+  readonly #operation: Operation;
+  #reject: ((reason: unknown) => void) | undefined;
+  /** Set once it is watching. */
+  #stopExpiry: (() => void) | undefined;
+  #stopClosing: (() => void) | undefined;
+  #isRunning = true;
+  #isInterrupted = false;
+
+  constructor(attempt: Attempt<H>, options: RetryOptions<H>, operation: Operation) {
+    this.#attempt = attempt;
+    this.#options = options;
+    this.#operation = operation;
+  }
+
+  start<T>(body: (handle: H) => Promise<T> | T): Promise<T> {
+    this.#operation.deadline.throwIfExpired(RUN_ACTION);
+    const running = invoke(body, this.#attempt);
+    return new Promise((resolve, reject) => {
+      this.#reject = reject;
+      running.then((value) => {
+        if (this.#settle()) resolve(value);
+      }, (error) => {
+        markThrownByCaller(error);
+        if (this.#settle()) reject(error);
       });
-    };
-    const stopWatching = (): void => {
-      stopExpiry();
-      stopClosing();
-    };
-    running.then((value) => {
-      isRunning = false;
-      stopWatching();
-      if (!isInterrupted) resolve(value);
-    }, (error) => {
-      isRunning = false;
-      stopWatching();
-      markThrownByCaller(error);
-      if (!isInterrupted) reject(error);
+      // A callback that only writes has settled by then, and needs neither a timer nor a listener.
+      microtask(() => this.#watch());
     });
-    const stopExpiry = operation.deadline.onExpired(RUN_ACTION, interrupt, timers);
-    const stopClosing = onAborted(closing, () => interrupt(closing.reason));
-    if (closing.aborted) interrupt(closing.reason);
-  });
+  }
+
+  #watch(): void {
+    if (!this.#isRunning) return;
+    const { closing, timers } = this.#options;
+    this.#stopExpiry = this.#operation.deadline.onExpired(
+      RUN_ACTION,
+      (reason) => this.#interrupt(reason),
+      timers,
+    );
+    if (closing.aborted) this.#interrupt(closing.reason);
+    else this.#stopClosing = onAborted(closing, () => this.#interrupt(closing.reason));
+  }
+
+  /** Returns whether the callback's result counts. */
+  #settle(): boolean {
+    const isWatching = this.#stopExpiry !== undefined;
+    if (!isWatching && (this.#operation.deadline.isExpired() || this.#options.closing.aborted)) this.#watch();
+    this.#isRunning = false;
+    this.#stopWatching();
+    return !this.#isInterrupted;
+  }
+
+  #interrupt(reason: unknown): void {
+    this.#isInterrupted = true;
+    // Deferred, so that a callback that has just returned is not reported as unfinished.
+    microtask(() => {
+      this.#stopWatching();
+      this.#reject?.(this.#isRunning ? explainTimeout(reason, this.#attempt, this.#operation) : reason);
+    });
+  }
+
+  #stopWatching(): void {
+    this.#stopExpiry?.();
+    this.#stopClosing?.();
+  }
 }
 
 /** If the error is the deadline's timeout, adds what the callback is waiting for. */

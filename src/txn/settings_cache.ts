@@ -18,24 +18,39 @@ export class SettingsCache<O extends object, S> {
   get(options: O): S {
     if (options === null || Object.getPrototypeOf(options) !== Object.prototype) return this.#check(options);
     const values = options as Readonly<Record<string, unknown>>;
-    const names = Object.getOwnPropertyNames(options).filter(isSetting);
-    for (const { fields, settings } of this.#entries) {
-      const isEqual = fields.length === names.length &&
-        fields.every(([name, value], index) => name === names[index] && value === values[name]);
-      if (isEqual) return settings;
-    }
-    const fields = names.map((name) => [name, values[name]] as const);
+    const names = Object.getOwnPropertyNames(options);
+    for (const entry of this.#entries) if (matches(entry, { names, values })) return entry.settings;
+    return this.#add(options, names.filter(isSetting).map((name) => ({ name, value: values[name] })));
+  }
+
+  #add(options: O, fields: Entry<S>["fields"]): S {
     // An object may change, and a callback would retain its closure.
-    if (fields.some(([, value]) => Object(value) === value)) return this.#check(options);
-    const settings = this.#check(Object.fromEntries(fields) as O);
+    if (fields.some(({ value }) => Object(value) === value)) return this.#check(options);
+    const settings = this.#check(Object.fromEntries(fields.map(({ name, value }) => [name, value])) as O);
     if (this.#entries.push({ fields, settings }) > MAX_ENTRIES) this.#entries.shift();
     return settings;
   }
 }
 
 interface Entry<S> {
-  readonly fields: readonly (readonly [name: string, value: unknown])[];
+  readonly fields: readonly { readonly name: string; readonly value: unknown }[];
   readonly settings: S;
+}
+
+function matches(
+  { fields }: Entry<unknown>,
+  { names, values }: {
+    readonly names: readonly string[];
+    readonly values: Readonly<Record<string, unknown>>;
+  },
+): boolean {
+  let count = 0;
+  for (const name of names) {
+    const field = fields[count];
+    if (field?.name === name && field.value === values[name]) count++;
+    else if (isSetting(name)) return false;
+  }
+  return count === fields.length;
 }
 
 function isSetting(name: string): boolean {

@@ -53,7 +53,7 @@ export class Transactions implements TransactionHost {
     const core = await runOperation(
       session,
       { name: "begin", options: { timeoutMs, signal: options.signal }, defaults: this.defaults },
-      (operation) => beginTransaction(this, { settings }, operation),
+      (operation) => beginTransaction(this, { settings, onBegun: (core) => core }, operation),
     );
     const handle = {};
     core.rollBackOnGc(handle);
@@ -64,7 +64,10 @@ export class Transactions implements TransactionHost {
   run<T>(body: (txn: Transaction) => Promise<T> | T, options: TransactionOptions = NO_OPTIONS): Promise<T> {
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
     const settings = this.#settings.get(options);
-    const call = { ...NO_PRETENURE, timeoutMs: options.timeoutMs, signal: options.signal };
+    const { timeoutMs, signal } = options;
+    const call = timeoutMs === undefined && signal === undefined
+      ? undefined
+      : { ...NO_PRETENURE, timeoutMs, signal };
     const gate = (deadline: Deadline): Promise<void> | undefined =>
       this.session.starts?.enter(deadline, settings.context?.priority);
     return runOperation(

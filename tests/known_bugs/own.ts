@@ -79,9 +79,9 @@ export const OWN: readonly KnownBug[] = [
     from: "4d54807",
     patches: [{
       file: "src/txn/begin.ts",
-      text: "() => session.oracle.timestamp(operation),",
+      text: "? session.oracle.timestamp(operation)",
       replacement:
-        "() => settings.startTs === undefined ? session.oracle.timestamp(operation) : Promise.resolve(settings.startTs),",
+        "? settings.startTs === undefined ? session.oracle.timestamp(operation) : Promise.resolve(settings.startTs)",
     }],
     caughtBy: {
       file: "tests/protocol/txn/snapshot_ts_test.ts",
@@ -95,7 +95,7 @@ export const OWN: readonly KnownBug[] = [
     from: "ed75c1c",
     patches: [{
       file: "src/txn/begin.ts",
-      text: 'lockClock.assertPast(readTs, operation, "begin at");',
+      text: 'lockClock.assertPast(olderTs, operation, "begin at");',
       replacement: "undefined;",
     }],
     caughtBy: {
@@ -125,7 +125,7 @@ export const OWN: readonly KnownBug[] = [
     from: "6399e6b",
     patches: [{
       file: "src/txn/snapshot/safe_point.ts",
-      text: "return this.#check({ ts, maxAgeMs, message: commitErrorMessage }, operation);",
+      text: "return this.#check({ ts, maxAgeMs, message: commitErrorMessage }, operation, cachedAgeMs);",
       replacement: "return;",
     }],
     caughtBy: {

@@ -83,10 +83,11 @@ export class SafePointCache {
   checkCommit(ts: Timestamp, ageMs: number, operation: Operation): void | Promise<void> {
     const isShort = ageMs < SHORT_TXN_MS;
     this.#dropBorrowed(ts);
+    const cachedAgeMs = this.#ageMs;
     // Skip the load: in practice the safe point is never this recent.
-    if (isShort && !this.#isValid) return;
+    if (isShort && cachedAgeMs >= this.#intervals.validMs) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
-    return this.#check({ ts, maxAgeMs, message: commitErrorMessage }, operation);
+    return this.#check({ ts, maxAgeMs, message: commitErrorMessage }, operation, cachedAgeMs);
   }
 
   /**
@@ -125,9 +126,8 @@ export class SafePointCache {
     }
   }
 
-  #check(check: SafePointCheck, operation: Operation): void | Promise<void> {
+  #check(check: SafePointCheck, operation: Operation, ageMs = this.#ageMs): void | Promise<void> {
     const cached = this.#cached;
-    const ageMs = this.#ageMs;
     if (cached === undefined || ageMs >= Math.min(this.#intervals.validMs, check.maxAgeMs)) {
       return this.#loadAndCheck(check, operation);
     }

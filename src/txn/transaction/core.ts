@@ -43,14 +43,19 @@ import { TransactionReads } from "./reads.ts";
 import type { SnapshotSource } from "./source.ts";
 import { type WriteGuard, WriteGuards } from "./write_guards.ts";
 
+/** Opens the snapshots that a transaction reads. */
+export interface TransactionSnapshots {
+  snapshotAt(ts: Timestamp): SnapshotSource;
+  validationSource(...args: Parameters<ValidationSource>): ReturnType<ValidationSource>;
+}
+
 export interface TransactionCoreOptions {
   readonly txn: TxnContext<TxnSession>;
   readonly settings: TxnSettings;
   /** The start timestamp, or an earlier one from the `startTs` option. */
   readonly readTs: Timestamp;
   readonly defaults: CallOptions;
-  readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
-  readonly validationSource: ValidationSource;
+  readonly snapshots: TransactionSnapshots;
   readonly pipelining: PipelineFactory | undefined;
   readonly hooks?: AttemptHooks | undefined;
 }
@@ -62,9 +67,9 @@ export class TransactionCore implements CommitContext {
   readonly buffer: WriteBuffer;
   readonly locks: PessimisticLocks;
   readonly reads: TransactionReads;
-  readonly validationSource: ValidationSource;
   readonly pipeline: Pipeline | undefined;
   readonly hooks: AttemptHooks | undefined;
+  readonly #snapshots: TransactionSnapshots;
   readonly #heartbeat: Heartbeat;
   readonly #defaults: CallOptions;
   /** Aborted when the transaction ends. Created lazily by the first async call. */
@@ -72,6 +77,7 @@ export class TransactionCore implements CommitContext {
   readonly #calls = new TransactionCalls();
   #state: TransactionState = states.active();
   #commitState: CommitState | undefined;
+  #commitDeadline: Deadline | undefined;
   #guards: WriteGuards | undefined;
   /** Unsubscribes from the client's `closing` signal. */
   #removeCloseListener: (() => void) | undefined;
@@ -83,13 +89,12 @@ export class TransactionCore implements CommitContext {
   #rollback: Promise<void> | undefined;
 
   constructor(
-    { txn, settings, readTs, defaults, snapshotAt, validationSource, pipelining, hooks }:
-      TransactionCoreOptions,
+    { txn, settings, readTs, defaults, snapshots, pipelining, hooks }: TransactionCoreOptions,
   ) {
     this.txn = txn;
     this.settings = settings;
     this.hooks = hooks;
-    this.validationSource = validationSource;
+    this.#snapshots = snapshots;
     const { limits, onMemoryChange } = settings;
     this.buffer = new WriteBuffer({
       maxEntryBytes: limits.maxEntryBytes,
@@ -99,7 +104,8 @@ export class TransactionCore implements CommitContext {
       onMemoryChange: onMemoryChange &&
         (() => invokeCallback(txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes)),
     });
-    const pipeline = this.pipeline = this.#newPipeline(pipelining, () => snapshotAt(readTs));
+    const pipeline = this.pipeline = settings.pipelined &&
+      this.#newPipeline(pipelining, () => snapshots.snapshotAt(readTs));
     this.#heartbeat = new Heartbeat(txn);
     this.locks = new PessimisticLocks({
       txn,
@@ -111,9 +117,9 @@ export class TransactionCore implements CommitContext {
       locks: this.locks,
       readTs,
       readSet: settings.isSerializable ? new ReadSet(settings.maxReadSetBytes) : undefined,
-      snapshotAt: pipeline && pipelining
-        ? (ts) => pipelining.wrapSource(pipeline, snapshotAt(ts))
-        : snapshotAt,
+      snapshots: pipeline && pipelining
+        ? { snapshotAt: (ts) => pipelining.wrapSource(pipeline, snapshots.snapshotAt(ts)) }
+        : snapshots,
     });
     this.#defaults = defaults;
     this.#commitWait = settings.commitWait;
@@ -123,6 +129,10 @@ export class TransactionCore implements CommitContext {
 
   get state(): TransactionState {
     return this.#state;
+  }
+
+  get validationSource(): ValidationSource {
+    return (ts, limitLockWait) => this.#snapshots.validationSource(ts, limitLockWait);
   }
 
   get locksWrites(): boolean {
@@ -256,8 +266,12 @@ export class TransactionCore implements CommitContext {
   /** Idempotent: later calls return the same promise. */
   commit(options?: CallOptions): Promise<CommitResult> {
     return this.#commitResult ??
-      this.#startCommit((work) =>
-        runOperation(this.txn.session, { name: "txn.commit", options, defaults: this.#defaults }, work)
+      this.#startCommit(() =>
+        runOperation(
+          this.txn.session,
+          { name: "txn.commit", options, defaults: this.#defaults },
+          (operation) => this.#commitWrites(operation),
+        )
       );
   }
 
@@ -271,15 +285,11 @@ export class TransactionCore implements CommitContext {
     if (this.#rollback !== undefined) {
       return this.#rollback.then(() => confirmLockValues(this, operation));
     }
-    return this.#startCommit((work) => {
-      const commit = () => work(operation);
-      const runInSpan = spanFor(this.txn.session, "txn.commit");
-      return observeCall(
-        this.txn.session,
-        "txn.commit",
-        runInSpan === undefined ? commit : () => runInSpan(commit),
-      );
-    });
+    const { session } = this.txn;
+    const commit = (): Promise<CommitResult> => this.#commitWrites(operation);
+    const runInSpan = spanFor(session, "txn.commit");
+    const traced = runInSpan === undefined ? commit : () => runInSpan(commit);
+    return this.#startCommit(() => observeCall(session, "txn.commit", traced));
   }
 
   /** Releases the locks and discards the writes. Idempotent. */
@@ -334,11 +344,7 @@ export class TransactionCore implements CommitContext {
     }
   }
 
-  #startCommit(
-    run: (work: (operation: Operation) => Promise<CommitResult>) => Promise<CommitResult>,
-  ): Promise<
-    CommitResult
-  > {
+  #startCommit(run: () => Promise<CommitResult>): Promise<CommitResult> {
     if (this.#state.name !== "active") return Promise.reject(notActiveError("commit", this.#state));
     if (!this.#calls.isIdle) {
       const pendingNames = this.#calls.names.map((name) => `"${name}"`).join(", ");
@@ -350,38 +356,41 @@ export class TransactionCore implements CommitContext {
     return this.#commitResult = this.#commit(run);
   }
 
-  async #commit(
-    run: (work: (operation: Operation) => Promise<CommitResult>) => Promise<CommitResult>,
-  ): Promise<CommitResult> {
-    let deadline: Deadline | undefined;
+  async #commit(run: () => Promise<CommitResult>): Promise<CommitResult> {
     try {
-      const result = await run((operation) => {
-        deadline = operation.deadline;
-        return this.measured("commit", operation, () => commitWrites(this, operation));
-      });
+      const result = await run();
       this.#transition(states.committed(result.commitTs));
       return result;
     } catch (error) {
-      if (
-        this.#commitState?.undeterminedError !== undefined && error === this.#commitState.undeterminedError
-      ) {
-        this.#transition(states.undetermined(error));
-        // PessimisticRollback does not affect prewritten locks, so it is safe here. It removes the remaining
-        // pessimistic locks, which would block others until their TTL expires. A prewrite still in flight can
-        // succeed without its pessimistic lock, if the key has no newer write.
-        this.locks.rollBackInBackground("committed");
-        this.#resolveUndetermined(this.#commitState.options.primary, deadline);
-      } else {
-        this.#transition(states.rollingBack(error));
-        this.pipeline?.rollBack();
-        // Once started, the committer rolls back its own mutations.
-        if (this.#commitState === undefined) this.locks.rollBackInBackground("undone");
-        else this.locks.rollBackUndetermined("undone");
-        this.#transition(states.rolledBack(error));
-      }
+      this.#onCommitFailure(error);
       throw error;
     } finally {
       this.#end();
+    }
+  }
+
+  #commitWrites(operation: Operation): Promise<CommitResult> {
+    this.#commitDeadline = operation.deadline;
+    return this.measured("commit", operation, () => commitWrites(this, operation));
+  }
+
+  #onCommitFailure(error: unknown): void {
+    if (
+      this.#commitState?.undeterminedError !== undefined && error === this.#commitState.undeterminedError
+    ) {
+      this.#transition(states.undetermined(error));
+      // PessimisticRollback does not affect prewritten locks, so it is safe here. It removes the remaining
+      // pessimistic locks, which would block others until their TTL expires. A prewrite still in flight can
+      // succeed without its pessimistic lock, if the key has no newer write.
+      this.locks.rollBackInBackground("committed");
+      this.#resolveUndetermined(this.#commitState.options.primary, this.#commitDeadline);
+    } else {
+      this.#transition(states.rollingBack(error));
+      this.pipeline?.rollBack();
+      // Once started, the committer rolls back its own mutations.
+      if (this.#commitState === undefined) this.locks.rollBackInBackground("undone");
+      else this.locks.rollBackUndetermined("undone");
+      this.#transition(states.rolledBack(error));
     }
   }
 
@@ -504,9 +513,8 @@ function bufferFullHint({ pipelined, isPessimistic }: TxnSettings): string | und
 }
 
 function lockFlagChanges({ exists, isShared }: HeldLock): FlagChange[] {
-  const flags: FlagChange[] = [isShared ? "locked-in-share-mode" : "locked"];
-  if (exists !== undefined) flags.push(exists ? "locked-value-exists" : "locked-value-missing");
-  return flags;
+  const mode = isShared ? "locked-in-share-mode" : "locked";
+  return exists === undefined ? [mode] : [mode, exists ? "locked-value-exists" : "locked-value-missing"];
 }
 
 /** The longest wait for the responses of an undetermined commit, before it is resolved. */

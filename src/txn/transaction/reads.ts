@@ -22,7 +22,7 @@ export interface TransactionReadsOptions {
   readonly readTs: Timestamp;
   /** Undefined under snapshot isolation. */
   readonly readSet: ReadSet | undefined;
-  readonly snapshotAt: (ts: Timestamp) => SnapshotSource;
+  readonly snapshots: { snapshotAt(ts: Timestamp): SnapshotSource };
 }
 
 export interface TransactionRead {
@@ -54,16 +54,16 @@ export class TransactionReads {
   readonly readSet: ReadSet | undefined;
   readonly #startTs: Timestamp;
   readonly #locks: TransactionReadsOptions["locks"];
-  readonly #snapshotAt: TransactionReadsOptions["snapshotAt"];
+  readonly #snapshots: TransactionReadsOptions["snapshots"];
   #snapshot: SnapshotSource | undefined;
   #ts: Timestamp;
   #maxReadTs: Timestamp;
 
-  constructor({ txn, locks, readTs, readSet, snapshotAt }: TransactionReadsOptions) {
+  constructor({ txn, locks, readTs, readSet, snapshots }: TransactionReadsOptions) {
     this.readSet = readSet;
     this.#startTs = txn.startTs;
     this.#locks = locks;
-    this.#snapshotAt = snapshotAt;
+    this.#snapshots = snapshots;
     this.#ts = this.#maxReadTs = readTs;
   }
 
@@ -84,13 +84,13 @@ export class TransactionReads {
 
   /** The snapshot at the read timestamp, opened on first use. */
   get snapshot(): SnapshotSource {
-    return this.#snapshot ??= this.#snapshotAt(this.#ts);
+    return this.#snapshot ??= this.#snapshots.snapshotAt(this.#ts);
   }
 
   /** Opens a snapshot at another timestamp. */
   at(ts: Timestamp): SnapshotSource {
     if (ts > this.#maxReadTs) this.#maxReadTs = ts;
-    return this.#snapshotAt(ts);
+    return this.#snapshots.snapshotAt(ts);
   }
 
   /** The log that records new reads: the running statement's, or else the transaction's. */

@@ -201,6 +201,18 @@ test("[TXN-013] an abort interrupts both the callback and the backoff", async ()
   assert.equal(backoffFixture.clock.pendingTimers, 0);
 });
 
+for (const option of ["signal", "closing"] as const) {
+  test(`a synchronous callback is not committed if "${option}" aborts while it runs`, async () => {
+    const [fixture, controller, reason] = [setUp(), new AbortController(), new Error("canceled")];
+    await assert.rejects(
+      fixture.run(() => controller.abort(reason), { [option]: controller.signal }),
+      (error) => error === reason,
+    );
+    assert.deepEqual(fixture.steps, ["prepare 1", "abandon 1"]);
+    assert.equal(fixture.clock.pendingTimers, 0);
+  });
+}
+
 test("the backoff between attempts grows and has jitter", async () => {
   const waits: number[] = [];
   const { run } = setUp();
