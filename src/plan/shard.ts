@@ -168,6 +168,7 @@ export function batchByBytes<T>(
   sizeOf: (item: T) => number,
   limitBytes: number,
 ): readonly (readonly T[])[] {
+  if (items.length === 1) return [items];
   const batches: (readonly T[])[] = [];
   let start = 0;
   let bytes = 0;

@@ -137,14 +137,19 @@ export class CommitState {
     // A copy, so that V8 does not pretenure the caller's literal; see `bytes/pretenure.ts`.
     this.options = { ...options };
     this.limits = commitLimitsOf(txn.session);
-    this.sizeBytes = mutations.reduce((sum, mutation) => sum + sizeOfMutation(mutation), 0);
+    let sizeBytes = 0;
+    let hasConstraintChecks = false;
+    for (const mutation of mutations) {
+      sizeBytes += sizeOfMutation(mutation);
+      hasConstraintChecks ||= isPessimistic && mutation.check === "constraint";
+    }
+    this.sizeBytes = sizeBytes;
     this.unsentKeys = mutations.length;
     this.triesOnePc = options.canUseOnePc;
     this.usesAsyncCommit = options.canUseAsyncCommit;
-    const hasConstraintChecks = isPessimistic && mutations.some(({ check }) => check === "constraint");
     const { forUpdateTs, readTs = txn.startTs } = options;
     if (hasConstraintChecks && readTs < txn.startTs) this.forUpdateTs = readTs;
-    else this.forUpdateTs = forUpdateTs === 0n && hasConstraintChecks ? txn.startTs : forUpdateTs;
+    else this.forUpdateTs = hasConstraintChecks && forUpdateTs === 0n ? txn.startTs : forUpdateTs;
     txn.minCommitTs.beginCommit();
     this.raiseMinCommitTs((forUpdateTs > txn.startTs ? forUpdateTs : txn.startTs) + 1n);
   }

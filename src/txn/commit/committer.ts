@@ -70,12 +70,18 @@ export async function commitTransaction(state: CommitState, operation: Operation
   emitIfLarge(state);
   try {
     // These steps precede the prewrite, which is irreversible in 1PC and async commit.
-    const ts = timestampBeforePrewrite(state, operation);
-    if (ts !== undefined) state.raiseMinCommitTs(await ts + 1n);
     const { txn, checkSchema } = options;
-    assertNotTooOld(state, txn.session.oracle.latest ?? txn.startTs);
+    // Awaited even if it is no promise, so that an abort right after `commit()` prevents the prewrite.
+    let ts = await timestampBeforePrewrite(state, operation);
+    if (ts !== undefined) {
+      const minTs = state.minCommitTs - 1n;
+      if (isTooEarly(state, { ts, minTs })) ts = await fetchLaterTs(state, { ts, minTs }, operation);
+      state.raiseMinCommitTs(ts + 1n);
+    }
+    const { elapsedMs } = state;
+    assertNotTooOld(state, txn.session.oracle.latest ?? txn.startTs, elapsedMs);
     if (state.commitsInPrewrite) {
-      const currentTs = (txn.startTs + timestampOf(state.elapsedMs)) as Timestamp;
+      const currentTs = (txn.startTs + timestampOf(elapsedMs)) as Timestamp;
       if (checkSchema !== undefined) await checkSchema(currentTs);
       state.setMaxCommitTs(currentTs);
     }
@@ -342,7 +348,7 @@ function timestampBeforePrewrite(
   }
   // Linearizability: commitTs must exceed the startTs of every transaction that began before this call, and
   // must not exceed that of one that begins after it.
-  return fetchTsFrom(state, state.minCommitTs - 1n, operation);
+  return state.options.txn.session.oracle.timestamp(operation);
 }
 
 /** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */
@@ -350,7 +356,11 @@ async function fetchCommitTs(state: CommitState, operation: Operation): Promise<
   const { acceptsCommitTs, checkSchema, validate, txn } = state.options;
   // With serializable validation the locks have no min_commit_ts, so the client must enforce it. Committing
   // at the timestamp of a locked version would overwrite that version.
-  const commitTs = await fetchTsFrom(state, validate === undefined ? 0n : state.minCommitTs, operation);
+  const minTs = validate === undefined ? 0n : state.minCommitTs;
+  const ts = await txn.session.oracle.timestamp(operation);
+  const commitTs = isTooEarly(state, { ts, minTs })
+    ? await fetchLaterTs(state, { ts, minTs }, operation)
+    : ts;
   await checkSchema?.(commitTs);
   assertNotTooOld(state, commitTs);
   assertVersionstampDeadline(state, commitTs);
@@ -363,14 +373,25 @@ async function fetchCommitTs(state: CommitState, operation: Operation): Promise<
   return commitTs;
 }
 
-/**
- * Fetches a timestamp of at least `minTs`. A fair lock can be granted on top of an async commit or 1PC whose
- * commitTs PD has not allocated yet.
- */
-async function fetchTsFrom(state: CommitState, minTs: bigint, operation: Operation): Promise<Timestamp> {
+/** A timestamp from PD, and the least that the commit can use. */
+interface TsCandidate {
+  readonly ts: Timestamp;
+  readonly minTs: bigint;
+}
+
+/** A fair lock can be granted on top of an async commit or 1PC whose commitTs PD has not allocated yet. */
+function isTooEarly({ options: { commitWait } }: CommitState, { ts, minTs }: TsCandidate): boolean {
+  return ts < minTs || (commitWait !== undefined && ts <= commitWait.untilTs);
+}
+
+/** Fetches timestamps until one is not too early. */
+async function fetchLaterTs(
+  state: CommitState,
+  { ts, minTs }: TsCandidate,
+  operation: Operation,
+): Promise<Timestamp> {
   const { txn, commitWait } = state.options;
-  for (;;) {
-    let ts = await txn.session.oracle.timestamp(operation);
+  for (;; ts = await txn.session.oracle.timestamp(operation)) {
     if (commitWait !== undefined && ts <= commitWait.untilTs) {
       ts = await waitForTso(state, { ...commitWait, firstTs: ts }, operation);
     }
@@ -412,8 +433,8 @@ function lagError(lagMs: number): TikvError<"timeout"> {
   );
 }
 
-function assertNotTooOld({ options, elapsedMs }: CommitState, currentTs: Timestamp): void {
-  const { startTs } = options.txn;
+function assertNotTooOld(state: CommitState, currentTs: Timestamp, elapsedMs = state.elapsedMs): void {
+  const { startTs } = state.options.txn;
   const ageMs = Math.max(physicalMsOf(currentTs) - physicalMsOf(startTs), elapsedMs);
   if (ageMs < MAX_TXN_AGE_MS) return;
   throw new TxnAbortedError(

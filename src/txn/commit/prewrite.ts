@@ -41,25 +41,43 @@ import { type BatchStatus, type CommitMutation, type CommitState, sizeOfMutation
 export async function prewriteAll(state: CommitState, operation: Operation): Promise<void> {
   const child = operation.fork({ isolatesUndetermined: true });
   try {
-    const { mutations } = state.options;
-    if (mutations.length >= state.limits.preSplitKeys) await preSplit(state, child);
-    const isLarge = mutations.length > LAZY_BATCHING_KEYS && state.sizeBytes > state.limits.batchBytes;
-    let batches = isLarge
-      ? new LazyBatches(state)
-      : buildBatches(state, { mutations, parent: undefined }, child);
-    if (isPromise(batches)) batches = await batches;
+    if (state.options.mutations.length >= state.limits.preSplitKeys) await preSplit(state, child);
+    const planned = planBatches(state, child);
+    let batches: PrewriteBatch[] | LazyBatches | void = isPromise(planned) ? await planned : planned;
     if (!(batches instanceof LazyBatches)) state.batches = batches;
-    await runShards(batches, (batch, shard) => prewriteBatch(state, batch, shard), {
-      ...NO_PRETENURE,
-      operation: child,
-      concurrency: state.options.txn.session.routing.concurrency,
-    });
+    while (batches !== undefined) batches = await prewriteBatches(state, batches, child);
   } catch (error) {
     return await settleFailure(state, { error, child }, operation);
   } finally {
     operation.join(child);
   }
   if (state.assertionError !== undefined) throw state.assertionError;
+}
+
+function planBatches(
+  state: CommitState,
+  operation: Operation,
+): LazyBatches | ReturnType<typeof buildBatches> {
+  const { mutations } = state.options;
+  const isLarge = mutations.length > LAZY_BATCHING_KEYS && state.sizeBytes > state.limits.batchBytes;
+  return isLarge ? new LazyBatches(state) : buildBatches(state, { mutations, parent: undefined }, operation);
+}
+
+/** Returns the batches that remain, if there was only one and it had to be regrouped. */
+function prewriteBatches(
+  state: CommitState,
+  batches: PrewriteBatch[] | LazyBatches,
+  operation: Operation,
+): Promise<PrewriteBatch[] | void> {
+  if (Array.isArray(batches) && batches.length === 1) {
+    return prewriteBatch(state, batches[0] as PrewriteBatch, operation);
+  }
+  const { concurrency } = state.options.txn.session.routing;
+  return runShards(batches, (batch, shard) => prewriteBatch(state, batch, shard), {
+    ...NO_PRETENURE,
+    operation,
+    concurrency,
+  });
 }
 
 /** Throws the error for a prewrite that failed in `child`, unless its 1PC turns out to have committed. */
@@ -128,17 +146,8 @@ function splitGroups(
     // After regrouping, the region's key count is unknown: disable resolve-lock-lite.
     const txnSize = isUnsplit ? parent.txnSize : parent === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
     for (const mutations of chunks) {
-      batches.push({
-        ...NO_PRETENURE,
-        region,
-        mutations,
-        txnSize,
-        isSent: parent?.isSent ?? false,
-        isRetry: parent?.isRetry ?? false,
-        undeterminedReason: operation.undeterminedReason,
-        response: undefined,
-        isRejected: false,
-      });
+      const { undeterminedReason } = operation;
+      batches.push(new PrewriteBatch({ region, mutations, txnSize, undeterminedReason }, parent));
     }
   }
   if (batches.length === 1) return batches;
@@ -180,15 +189,10 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
     const state = this.#state;
     if (this.#secondaries !== undefined) {
       const batches = await this.#secondaries.next(operation);
-      return batches.map(({ region, items }) => ({
-        region,
-        mutations: items,
-        // The region's key count is not known yet.
-        txnSize: MAX_TXN_SIZE,
-        isSent: false,
-        isRetry: false,
-        undeterminedReason: undefined,
-      }));
+      // The region's key count is not known yet.
+      return batches.map(({ region, items }) =>
+        new PrewriteBatch({ region, mutations: items, txnSize: MAX_TXN_SIZE })
+      );
     }
     const { txn, mutations, primary } = state.options;
     const primaryWindow = windowAround(mutations, mutations.findIndex(({ key }) => equalBytes(key, primary)));
@@ -201,7 +205,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
       maxSize: state.limits.batchBytes,
       sizeOf: createMutationSizer(state),
     });
-    return first === undefined ? [] : [{ ...first, txnSize: MAX_TXN_SIZE }];
+    return first === undefined ? [] : [new PrewriteBatch({ ...first, txnSize: MAX_TXN_SIZE })];
   }
 }
 
@@ -350,11 +354,9 @@ function sendPrewrite(
   const { session, writeContext: context } = state.options.txn;
   const { sender } = session.routing;
   const body = prewriteBody(state, batch, hasPrimary(state, batch));
-  const request = sender.request(COMMANDS.KvPrewrite, body, {
-    ...NO_PRETENURE,
-    context,
-    isRetry: batch.isRetry,
-  });
+  const { isRetry } = batch;
+  const options = context === undefined && !isRetry ? undefined : { ...NO_PRETENURE, context, isRetry };
+  const request = sender.request(COMMANDS.KvPrewrite, body, options);
   return sender.send(batch.region, request, operation);
 }
 
@@ -422,7 +424,8 @@ function isUndeterminedError(error: unknown, { deadline }: Operation): boolean {
 }
 
 function hasPrimary(state: CommitState, { mutations }: PrewriteBatch): boolean {
-  return mutations.some(({ key }) => equalBytes(key, state.options.primary));
+  for (const { key } of mutations) if (equalBytes(key, state.options.primary)) return true;
+  return false;
 }
 
 /** The longest time that a write conflict is delayed for the responses of the other batches. */
@@ -441,8 +444,11 @@ export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
   return Math.min(MAX_TTL_MS, Math.max(DEFAULT_TTL_MS, ttlMs)) + elapsedMs;
 }
 
-export interface PrewriteBatch extends BatchStatus {
+class PrewriteBatch implements BatchStatus {
   readonly region: Region;
+  readonly mutations: readonly CommitMutation[];
+  response: Promise<unknown> | undefined;
+  isRejected = false;
   /** The number of the transaction's keys in the region, or `MAX_TXN_SIZE`. */
   readonly txnSize: bigint;
   /** A request with these keys has been sent. */
@@ -450,11 +456,27 @@ export interface PrewriteBatch extends BatchStatus {
   /** An earlier attempt may have been applied. */
   isRetry: boolean;
   /** The undetermined state of the batch that this one was regrouped from. */
-  readonly undeterminedReason: UndeterminedReason | undefined;
+  readonly undeterminedReason?: UndeterminedReason | undefined;
   /** Set once the batch has waited for a lock. */
   lockWait?: LockWaitHandle;
   /** The owner of the first lock that blocked the batch. */
   holderTs?: bigint;
+
+  /** `parent` is the batch that this one was regrouped from. */
+  constructor(
+    { region, mutations, txnSize, undeterminedReason }: Pick<
+      PrewriteBatch,
+      "region" | "mutations" | "txnSize" | "undeterminedReason"
+    >,
+    parent?: PrewriteBatch,
+  ) {
+    this.region = region;
+    this.mutations = mutations;
+    this.txnSize = txnSize;
+    this.isSent = parent?.isSent ?? false;
+    this.isRetry = parent?.isRetry ?? false;
+    this.undeterminedReason = undeterminedReason;
+  }
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */
@@ -463,8 +485,7 @@ function prewriteBody(state: CommitState, batch: PrewriteBatch, hasPrimary: bool
   const { txn, primary, isPessimistic, assertionLevel } = options;
   const { mutations } = batch;
   const { usesAsyncCommit, triesOnePc } = state;
-  return {
-    ...NO_PRETENURE,
+  const body = {
     mutations: mutations.map(mutationBody),
     primaryLock: primary,
     startVersion: txn.startTs,
@@ -480,6 +501,8 @@ function prewriteBody(state: CommitState, batch: PrewriteBatch, hasPrimary: bool
     assertionLevel,
     forUpdateTsConstraints: forUpdateTsConstraints(state, mutations),
   };
+  // A copy, which V8 does not pretenure.
+  return { ...body };
 }
 
 function prewriteTtl(state: CommitState): bigint {
@@ -492,7 +515,9 @@ function prewriteTtl(state: CommitState): bigint {
 }
 
 function secondariesOf({ options }: CommitState): Uint8Array[] {
-  return options.mutations.map(keyOf).filter((key) => !equalBytes(key, options.primary));
+  const secondaries = nonPretenuredArray<Uint8Array>();
+  for (const { key } of options.mutations) if (!equalBytes(key, options.primary)) secondaries.push(key);
+  return secondaries;
 }
 
 /**

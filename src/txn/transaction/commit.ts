@@ -3,6 +3,7 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { isPromise } from "../../async/runtime.ts";
+import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { attachToJson } from "../../bytes/json_form.ts";
 import { kindOf } from "../../errors.ts";
 import { noopObserver } from "../../observe/events.ts";
@@ -12,7 +13,7 @@ import type { Latches, LatchGuard } from "../commit/latches.ts";
 import { confirmLockValues } from "../contention/pre_locks.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
-import { createValidator, planCommit, type TxnCommitPlan } from "./plan.ts";
+import { CommitPlanner, createValidator, type TxnCommitPlan } from "./plan.ts";
 import { invokeCallback } from "../context.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import type { CommitInfo } from "./options.ts";
@@ -30,27 +31,32 @@ export interface CommitContext extends TransactionData {
 }
 
 export async function commitWrites(data: CommitContext, operation: Operation): Promise<CommitResult> {
-  const { txn, settings, locks, pipeline } = data;
+  const { txn, settings, locks, buffer, pipeline } = data;
   if (pipeline !== undefined && (pipeline.hasFlushed || pipeline.needsFlush)) {
     return await commitPipeline(data, pipeline, operation);
   }
-  if (data.guards !== undefined) await data.guards.check(data.buffer, storedValueReader(data), operation);
+  if (data.guards !== undefined) await data.guards.check(buffer, storedValueReader(data), operation);
   let isContended = data.hooks?.beforeCommit(data, operation);
   if (isPromise(isContended)) isContended = await isContended;
-  let endReservation: (() => void) | undefined;
+  if ((settings.isPessimistic ? buffer.writeCount : buffer.keyCount) === 0) {
+    // No prewrite will run to detect lost locks, so at least check that the heartbeat has not failed.
+    if (settings.isPessimistic) locks.assertAlive();
+    return await commitNothing(data, operation);
+  }
+  const planner = new CommitPlanner(data, { isContended });
   let latchGuard: LatchGuard | undefined;
   let commitState: CommitState | undefined;
   try {
-    const plan = await planCommit(data, operation, {
-      isContended,
-      onReserved: (end) => endReservation = end,
-    });
-    if (plan === undefined) return await commitNothing(data, operation);
-    const { mutations } = plan;
+    if (planner.needsLocks) await planner.lockKeys(operation);
+    const timeSlicer = new TimeSlicer(operation.deadline.clock);
+    while (!planner.addMutations(timeSlicer)) await timeSlicer.next();
+    if (buffer.versionstamped.length > 0) await planner.addVersionstamped(operation);
+    const { mutations } = planner;
+    if (mutations.length === 0) return await commitNothing(data, operation);
     // A transaction with pessimistic locks skips the latches, since its locks already exclude other writers.
     const latches = data.locksWrites ? undefined : txn.session.latches;
     if (latches !== undefined) latchGuard = await acquireLatches(data, { latches, mutations }, operation);
-    commitState = startCommit(data, plan, isContended);
+    commitState = startCommit(data, planner.finish(), isContended);
     settings.details?.addMutations(mutations.length, commitState.sizeBytes);
     const result = await commitTransaction(commitState, operation);
     locks.rollBackUndetermined("committed");
@@ -63,7 +69,7 @@ export async function commitWrites(data: CommitContext, operation: Operation): P
   } finally {
     // A failed or undetermined commit records no commit timestamp in the latches.
     latchGuard?.release();
-    endReservation?.();
+    planner.endReservation?.();
   }
 }
 

@@ -6,13 +6,13 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../../bytes/concat.ts";
-import { NO_PRETENURE, nonPretenuredArray } from "../../bytes/pretenure.ts";
+import { nonPretenuredArray } from "../../bytes/pretenure.ts";
 import { keyExistsMessage, redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
-import type { BufferEntry } from "../buffer/buffer_store.ts";
+import type { BufferEntry, EntryCursor } from "../buffer/buffer_store.ts";
 import { commitLimitsOf } from "../commit/limits.ts";
 import { lockConflictError } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
@@ -49,11 +49,9 @@ export interface TxnCommitPlan {
   readonly stamp?: CommitterOptions["stamp"];
 }
 
-/** Receives the function that ends the commit's reservation; see {@linkcode versionstampWrites}. */
-export type OnReserved = ((release: () => void) => void) | undefined;
-
 /**
- * Plans the commit, or returns undefined if there is nothing to commit.
+ * Plans a commit in four steps: `lockKeys()`, `addMutations()`, `addVersionstamped()` and `finish()`. Most commits
+ * wait in none of them.
  *
  * A pessimistic transaction first locks its unlocked writes with forUpdateTs = readTs, which detects writes
  * after readTs. A transaction with readTs < startTs does the same, because Prewrite detects only writes after
@@ -63,85 +61,127 @@ export type OnReserved = ((release: () => void) => void) | undefined;
  * startTs, which would miss writes between readTs and startTs. If readTs < startTs, these mutations therefore
  * use DO_CONSTRAINT_CHECK, like lazy inserts.
  */
-export async function planCommit(
-  data: TransactionData,
-  operation: Operation,
-  { isContended, onReserved }: Pick<CommitterOptions, "isContended"> & { readonly onReserved?: OnReserved } =
-    {},
-): Promise<TxnCommitPlan | undefined> {
-  const { isPessimistic } = data.settings;
-  if (isPessimistic && !hasWrites(data)) {
-    // No prewrite will run to detect lost locks, so at least check that the heartbeat has not failed.
-    data.locks.assertAlive();
-    return undefined;
+export class CommitPlanner {
+  /** Sorted by key. */
+  readonly mutations: CommitMutation[] = nonPretenuredArray();
+  /** Ends the commit's reservation; see {@linkcode versionstampWrites}. */
+  endReservation: (() => void) | undefined;
+  readonly #data: TransactionData;
+  readonly #isContended: boolean | undefined;
+  readonly #excludedKeys: KeySet | undefined;
+  #lockedAtCommit: KeySet | undefined;
+  #entries: EntryCursor | undefined;
+  #stashedError: TikvError | undefined;
+  #stamp: CommitVersionstamp | undefined;
+  /** Ignores versionstamped writes: their keys are unique, so no other transaction holds a lock on them. */
+  #hasLazyInsert = false;
+  #hasSharedLock = false;
+  #hasCheckNotExists = false;
+
+  constructor(data: TransactionData, { isContended }: Pick<CommitterOptions, "isContended">) {
+    this.#data = data;
+    this.#isContended = isContended;
+    this.#excludedKeys = applyFilter(data);
   }
-  const excludedKeys = applyFilter(data);
-  if (!isPessimistic && data.buffer.keyCount === 0) return undefined;
-  if (data.locks.hasPreLocks) dropUnusedAssertions(data, excludedKeys);
-  // Wait for the other keys first, while the pre-locks can still be released.
-  if (data.locks.hasPreLocks && isContended !== true) {
-    await lockUnlockedKeys(data, { excludedKeys, operation });
+
+  /** False if `lockKeys()` is known to have no effect. */
+  get needsLocks(): boolean {
+    const { locks, reads, buffer, locksWrites } = this.#data;
+    if (locks.hasPreLocks || reads.lockValues.length > 0) return true;
+    if (!locksWrites) return false;
+    if (buffer.keyCount > MAX_UNSLICED_KEYS) return true;
+    for (const entry = buffer.cursor(); entry.next();) {
+      if (isInsert(entry.flags) || !locks.held.has(entry.key)) return true;
+    }
+    return false;
   }
-  if (data.locks.hasPreLocks || data.reads.lockValues.length > 0) await adoptPreLocks(data, operation);
-  const lockedAtCommit = data.locksWrites
-    ? await lockUnlockedKeys(data, { excludedKeys, operation, isContended })
-    : undefined;
-  const mutations: CommitMutation[] = nonPretenuredArray();
-  let stashedError: TikvError | undefined;
-  const timeSlicer = new TimeSlicer(operation.deadline.clock);
-  for (const entry of data.buffer.entries(ALL_KEYS, { lockOnly: true })) {
-    if (timeSlicer.isExpired()) await timeSlicer.next();
-    const mutation = toMutation(data, entry, { excludedKeys, lockedAtCommit });
-    if (mutation === undefined) continue;
+
+  /** Adopts the pre-locks, and acquires the pessimistic locks that the prewrite needs. */
+  async lockKeys(operation: Operation): Promise<void> {
+    const [data, excludedKeys, isContended] = [this.#data, this.#excludedKeys, this.#isContended];
+    if (data.locks.hasPreLocks) dropUnusedAssertions(data, excludedKeys);
+    // Wait for the other keys first, while the pre-locks can still be released.
+    if (data.locks.hasPreLocks && isContended !== true) {
+      await lockUnlockedKeys(data, { excludedKeys, operation });
+    }
+    if (data.locks.hasPreLocks || data.reads.lockValues.length > 0) await adoptPreLocks(data, operation);
+    if (!data.locksWrites) return;
+    this.#lockedAtCommit = await lockUnlockedKeys(data, { excludedKeys, operation, isContended });
+  }
+
+  /** Adds the mutations of the buffered keys until the time slice expires. Returns whether it has added all. */
+  addMutations(timeSlicer: TimeSlicer): boolean {
+    const data = this.#data;
+    const keys = { excludedKeys: this.#excludedKeys, lockedAtCommit: this.#lockedAtCommit };
+    const entry = this.#entries ??= data.buffer.cursor();
+    while (entry.next()) {
+      const mutation = toMutation(data, entry, keys);
+      if (mutation !== undefined) this.#add(mutation);
+      if (timeSlicer.isExpired()) return false;
+    }
+    return true;
+  }
+
+  /** Requires at least one versionstamped write. */
+  async addVersionstamped(operation: Operation): Promise<void> {
+    const { stamp, mutations } = await versionstampWrites(
+      this.#data,
+      operation,
+      (end) => this.endReservation = end,
+    );
+    this.#stamp = stamp;
+    for (const mutation of mutations) this.mutations.push(mutation);
+    this.mutations.sort((a, b) => compareBytes(a.key, b.key));
+  }
+
+  /** Selects the primary and the protocols. Requires at least one mutation. */
+  finish(): TxnCommitPlan {
+    const data = this.#data;
+    const { mutations } = this;
+    const { settings: { commit, acceptsCommitTs }, locksWrites } = data;
+    // A commit that may still be rejected after prewrite needs 2PC: 1PC and async commit are decided by the
+    // prewrite.
+    const validate = createValidator(data, mutations);
+    const canCommitInPrewrite = !this.#hasSharedLock && acceptsCommitTs === undefined &&
+      this.#stashedError === undefined &&
+      validate === undefined;
+    // Async commit cannot be used with CheckNotExists. A failed check leaves no record, so recovery would find
+    // all the locks and commit the transaction.
+    const isRecoverable = !this.#hasCheckNotExists;
+    // Bound the lock wait of a commit that needs serializable validation. Readers block on its prewrite locks,
+    // and the awaited lock may belong to such a reader: a deadlock that TiKV does not detect.
+    const waitMs = this.#isContended === true ? 0 : validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
+    // Readers also block on async commit locks. If the prewrite may wait for a lock, use 2PC, where readers can
+    // push min_commit_ts instead.
+    const mayWait = waitMs > 0 && mutations.length > 1 && this.#hasLazyInsert;
+    const primary = choosePrimary(data, mutations);
+    if (locksWrites) data.locks.usePrimary(primary);
+    return {
+      mutations,
+      primary,
+      canUseAsyncCommit: canCommitInPrewrite && isRecoverable && !mayWait &&
+        fitsAsyncCommit(data, mutations) &&
+        (commit === "auto" || commit === "async"),
+      canUseOnePc: canCommitInPrewrite && (commit === "auto" || commit === "1pc"),
+      stashedError: this.#stashedError,
+      validate,
+      stamp: this.#stamp,
+      lockInserts: locksWrites
+        ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
+        : undefined,
+    };
+  }
+
+  #add(mutation: CommitMutation): void {
+    const data = this.#data;
+    const { op, key, check } = mutation;
     assertAllowed(data, mutation);
-    mutations.push(mutation);
-    stashedError ??= checkAssertion(data, mutation);
+    this.mutations.push(mutation);
+    this.#stashedError ??= checkAssertion(data, mutation);
+    this.#hasLazyInsert ||= check === "constraint" && !data.locks.held.has(key);
+    this.#hasSharedLock ||= op === "shared-lock";
+    this.#hasCheckNotExists ||= op === "check-not-exists";
   }
-  // Computed before versionstamped writes are added: their keys are unique, so no other transaction holds a
-  // lock on them.
-  const hasLazyInsert = mutations.some(({ key, check }) =>
-    check === "constraint" && !data.locks.held.has(key)
-  );
-  const versionstamped = data.buffer.versionstamped.length === 0
-    ? undefined
-    : await versionstampWrites(data, operation, onReserved);
-  if (versionstamped !== undefined) {
-    for (const mutation of versionstamped.mutations) mutations.push(mutation);
-    mutations.sort((a, b) => compareBytes(a.key, b.key));
-  }
-  if (mutations.length === 0) return undefined;
-  const { commit, acceptsCommitTs } = data.settings;
-  const isShared = mutations.some(({ op }) => op === "shared-lock");
-  // A commit that may still be rejected after prewrite needs 2PC: 1PC and async commit are decided by the
-  // prewrite.
-  const validate = createValidator(data, mutations);
-  const canCommitInPrewrite = !isShared && acceptsCommitTs === undefined && stashedError === undefined &&
-    validate === undefined;
-  // Async commit cannot be used with CheckNotExists. A failed check leaves no record, so recovery would find
-  // all the locks and commit the transaction.
-  const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
-  // Bound the lock wait of a commit that needs serializable validation. Readers block on its prewrite locks,
-  // and the awaited lock may belong to such a reader: a deadlock that TiKV does not detect.
-  const waitMs = isContended === true ? 0 : validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
-  // Readers also block on async commit locks. If the prewrite may wait for a lock, use 2PC, where readers can
-  // push min_commit_ts instead.
-  const mayWait = waitMs > 0 && mutations.length > 1 && hasLazyInsert;
-  const primary = choosePrimary(data, mutations);
-  if (data.locksWrites) data.locks.usePrimary(primary);
-  return {
-    ...NO_PRETENURE,
-    mutations,
-    primary,
-    canUseAsyncCommit: canCommitInPrewrite && isRecoverable && !mayWait && fitsAsyncCommit(data, mutations) &&
-      (commit === "auto" || commit === "async"),
-    canUseOnePc: canCommitInPrewrite && (commit === "auto" || commit === "1pc"),
-    stashedError,
-    validate,
-    stamp: versionstamped?.stamp,
-    lockInserts: data.locksWrites
-      ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
-      : undefined,
-  };
 }
 
 /** An assertion on a key without a mutation has no effect. A pre-lock, which adds one, must not change that. */
@@ -150,10 +190,6 @@ function dropUnusedAssertions(data: TransactionData, excludedKeys: KeySet | unde
     if (mutationOpOf(toBufferedKey(data, entry, excludedKeys)) !== undefined) continue;
     data.buffer.updateFlags(entry.key, ["assert-none"]);
   }
-}
-
-function hasWrites({ buffer }: Pick<TransactionData, "buffer">): boolean {
-  return buffer.writeCount > 0;
 }
 
 /** Returns the keys that the `filter` option excludes. Calls it once per key. */
@@ -293,13 +329,14 @@ function toMutation(
   const bufferedKey = toBufferedKey(data, entry, excludedKeys);
   const op = mutationOpOf(bufferedKey);
   if (op === undefined) return undefined;
-  const { key, flags, write } = entry;
+  const { key } = entry;
+  const { flags, write } = bufferedKey;
   return new CommitMutation({
     op,
     key,
     value: (op === "put" || op === "insert") && write.kind === "value" ? write.value : undefined,
     assertion: data.settings.assertionLevel === AssertionLevel.Off ? "none" : assertionOf(flags),
-    check: data.reads.isHistorical && lockedAtCommit?.has(key) === true
+    check: lockedAtCommit !== undefined && data.reads.isHistorical && lockedAtCommit.has(key)
       ? "constraint"
       : pessimisticActionOf(bufferedKey),
   });
@@ -389,10 +426,10 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
  * The commit first reserves its turn at the log's store. Its requests then skip the client's queue, so that
  * waiting for an overloaded store does not count against the window.
  */
-export async function versionstampWrites(
+async function versionstampWrites(
   { buffer, txn, locksWrites }: TransactionData,
   operation: Operation,
-  onReserved?: OnReserved,
+  onReserved: (end: () => void) => void,
 ): Promise<{ readonly stamp: CommitVersionstamp; readonly mutations: readonly CommitMutation[] }> {
   const writes = [...buffer.versionstamped];
   for (const prepare of new Set(writes.map(({ prepare }) => prepare))) {
@@ -400,7 +437,7 @@ export async function versionstampWrites(
   }
   const { prefix, windowMs } = writes.reduce((min, write) => write.windowMs < min.windowMs ? write : min);
   const { regions, reserve } = txn.session.routing;
-  if (onReserved !== undefined && reserve !== undefined) {
+  if (reserve !== undefined) {
     const end = concatBytes(prefix, Uint8Array.of(0xff));
     onReserved(await reserve(regions.peek(end) ?? await regions.locate(end, operation), operation, windowMs));
   }
@@ -424,8 +461,9 @@ export function createValidator(
   data: TransactionData,
   mutations: readonly CommitMutation[],
 ): CommitterOptions["validate"] {
-  const { txn, validationSource: sourceAt, reads: { readSet }, settings: { details, rangeLockRole } } = data;
+  const { readSet } = data.reads;
   if (readSet === undefined) return undefined;
+  const { txn, validationSource: sourceAt, settings: { details, rangeLockRole } } = data;
   const reads = unprotectedReads(data, { readSet, mutations });
   if (reads === undefined) return undefined;
   const validation = {
@@ -475,6 +513,8 @@ function unprotectedReads(
   return keys.length + ranges.length + counts.length === 0 ? undefined : { keys, ranges, counts };
 }
 
+/** A pass over this many keys is too short to need time slices. */
+const MAX_UNSLICED_KEYS = 1_024;
 /** The size of a primary lock at the default async commit limits, plus a margin. */
 const MIN_LOCK_BYTES = 16 * 1024;
 /** Per-key overhead: the keyspace prefix and the length. */
