@@ -6,6 +6,7 @@ import type { Timer } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
+import { noopObserver } from "../observe/events.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { physicalMsOf } from "../types.ts";
@@ -54,7 +55,7 @@ export class Heartbeat {
   #abortError: TxnAbortedError | undefined;
   #isClosed = false;
 
-  constructor(txn: TxnContext, options: HeartbeatOptions = {}) {
+  constructor(txn: TxnContext, options: HeartbeatOptions = NO_OPTIONS) {
     this.#txn = txn;
     this.#options = options;
   }
@@ -109,12 +110,14 @@ export class Heartbeat {
 class HeartbeatLoop {
   readonly primary: Uint8Array;
   readonly #ttlMs: number;
-  readonly #isBlocked: () => boolean;
+  readonly #isBlocked: KeepAliveOptions["isBlocked"];
   readonly #maxAgeMs: number;
   readonly #onRenewed: HeartbeatOptions["onRenewed"];
   readonly #txn: TxnContext;
   readonly #onLost: (reason: TxnAbortedError) => void;
-  readonly #controller = new Canceler();
+  /** Created by the first heartbeat, which most transactions never send. */
+  #controller: Canceler | undefined;
+  #isStopped = false;
   #removeCloseListener: (() => void) | undefined;
   #timer: Timer | undefined;
   #renewedAt: number;
@@ -123,7 +126,7 @@ class HeartbeatLoop {
 
   constructor(
     txn: TxnContext,
-    { primary, ttlMs = MANAGED_LOCK_TTL_MS, isBlocked = () => false, maxAgeMs, onRenewed }:
+    { primary, ttlMs = MANAGED_LOCK_TTL_MS, isBlocked, maxAgeMs, onRenewed }:
       & KeepAliveOptions
       & HeartbeatOptions
       & { readonly primary: Uint8Array },
@@ -145,9 +148,10 @@ class HeartbeatLoop {
   }
 
   stop(): void {
-    if (!this.#controller.signal.aborted) {
+    const { observe } = this.#txn.session.settings;
+    if (!this.#isStopped && observe !== noopObserver) {
       const durationMs = this.#now() - this.#startedAt;
-      this.#txn.session.settings.observe({
+      observe({
         type: "heartbeat-end",
         durationMs,
         isTooOld: this.#isLifetimeExceeded,
@@ -155,7 +159,8 @@ class HeartbeatLoop {
     }
     this.#timer?.cancel();
     this.#removeCloseListener?.();
-    this.#controller.abort(STOP_REASON);
+    this.#isStopped = true;
+    this.#controller?.abort(STOP_REASON);
   }
 
   #schedule(ms: number): void {
@@ -167,17 +172,17 @@ class HeartbeatLoop {
   /** Never rejects. */
   async #tick(): Promise<void> {
     let nextMs = this.#ttlMs * INTERVAL_RATIO;
-    if (this.#isBlocked()) {
+    if (this.#isBlocked?.() === true) {
       this.#renewedAt = this.#now();
       return this.#schedule(nextMs);
     }
     try {
       const stopReason = await this.#send();
-      if (this.#controller.signal.aborted) return;
+      if (this.#isStopped) return;
       if (stopReason !== undefined) return this.#onLost(stopReason);
       this.#renewedAt = this.#now();
     } catch (error) {
-      if (this.#controller.signal.aborted) return;
+      if (this.#isStopped) return;
       // A TSO failure is retried like any other; client-go stops silently.
       if (this.#now() - this.#renewedAt > this.#ttlMs * MAX_OUTAGE_RATIO) {
         return this.#onLost(this.#createAbortError("the primary key could not be reached", error));
@@ -196,7 +201,8 @@ class HeartbeatLoop {
   async #send(): Promise<TxnAbortedError | undefined> {
     const { session, startTs, context } = this.#txn;
     const { environment, observe: observer } = session.settings;
-    const deadline = Deadline.after(environment.clock, this.#ttlMs * TIMEOUT_RATIO, this.#controller.signal);
+    const { signal } = this.#controller ??= new Canceler();
+    const deadline = Deadline.after(environment.clock, this.#ttlMs * TIMEOUT_RATIO, signal);
     const operation = new Operation("txn.heartbeat", { deadline, environment, observer });
     const currentTs = await session.oracle.timestamp(operation);
     // Use TSO time, as lock resolvers do.
@@ -218,7 +224,7 @@ class HeartbeatLoop {
     }, { context });
     const response = await sendToKey(session.routing, this.primary, { request, operation });
     if (response.error === undefined) {
-      if (!this.#controller.signal.aborted) this.#onRenewed?.(advisedMinCommitTs);
+      if (!this.#isStopped) this.#onRenewed?.(advisedMinCommitTs);
       return undefined;
     }
     return this.#createAbortError(
@@ -241,4 +247,5 @@ const INTERVAL_RATIO = 1 / 2;
 const TIMEOUT_RATIO = 1 / 4;
 const RETRY_RATIO = 1 / 20;
 const MAX_OUTAGE_RATIO = 10 * INTERVAL_RATIO;
+const NO_OPTIONS: HeartbeatOptions = {};
 const STOP_REASON = new DOMException("The transaction needs no more heartbeats", "AbortError");

@@ -269,8 +269,8 @@ export const OWN: readonly KnownBug[] = [
     from: "da4b731",
     patches: [{
       file: "src/txn/pessimistic/pessimistic_request.ts",
-      text: "const sender = idempotentSender(session.routing.sender);",
-      replacement: "const sender = session.routing.sender;",
+      text: 'if (TikvError.is(error) && error.kind === "undetermined") {',
+      replacement: "if (false) {",
     }],
     caughtBy: {
       file: "tests/unit/txn/pessimistic/lock_failures_test.ts",

@@ -36,6 +36,7 @@ import { redactKey } from "../../bytes/redact.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { contains } from "../../bytes/key_range.ts";
 import { TikvError, WriteConflictError } from "../../errors.ts";
+import type { PessimisticLockResponse } from "../../rpc/commands/bodies.ts";
 import type { Timestamp } from "../../types.ts";
 import type { TxnContext } from "../context.ts";
 import { StatementLocks } from "./fair_locking.ts";
@@ -43,9 +44,11 @@ import type { Heartbeat } from "../heartbeat.ts";
 import { AbandonedLockRequests, type TxnEndState } from "./pessimistic_rollback.ts";
 import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
-  type LockCall,
+  type AbandonedRequest,
+  LockCall,
   type LockCallOptions,
   type LockedKey,
+  type LockListener,
   type LockTarget,
   sendLocks,
 } from "./pessimistic_request.ts";
@@ -58,7 +61,7 @@ export interface PessimisticLocksDependencies {
 }
 
 /** The pessimistic locks and the primary key of one transaction. */
-export class PessimisticLocks {
+export class PessimisticLocks implements LockListener {
   readonly #txn: TxnContext;
   readonly #heartbeat: Heartbeat;
   readonly #onHeld: (key: Uint8Array, lock: HeldLock) => void;
@@ -181,7 +184,6 @@ export class PessimisticLocks {
         if (!hadPrimary) this.#forgetPrimary();
         throw error;
       }
-      for (const key of keys) this.#undetermined.delete(key);
       this.#record(locked, options);
       return locked;
     } finally {
@@ -290,6 +292,21 @@ export class PessimisticLocks {
     this.#abandonedRequests.endInBackground(outcome, keys);
   }
 
+  onLocked({ options, primary }: LockCall, { target, exists, forUpdateTs, conflictTs }: LockedKey): void {
+    if (conflictTs > 0n) {
+      this.#raiseForUpdateTs(forUpdateTs);
+      this.#isContended = true;
+    }
+    const isMissing = options.locksOnlyIfExists && exists !== true;
+    // Start heartbeats now: locking the other keys may take longer than the TTL.
+    if (isMissing || !equalBytes(target.key, primary)) return;
+    this.#heartbeat.start(primary, { ttlMs: this.#txn.lockTtlMs });
+  }
+
+  onAbandon(request: AbandonedRequest, response: Promise<PessimisticLockResponse>): void {
+    this.#abandonedRequests.track(request, response);
+  }
+
   get #mutex(): Semaphore {
     return this.#lazyMutex ??= new Semaphore(1);
   }
@@ -306,9 +323,9 @@ export class PessimisticLocks {
 
   /** Returns the targets that need a request. Throws if there are some and they cannot be locked. */
   #unlockedTargets(requested: readonly LockTarget[], options: LockCallOptions): readonly LockTarget[] {
-    const targets = requested.filter(({ key }) =>
-      options.isPreLock === true ? !this.isPreLocked(key) : needsLock(this.heldLock(key), options.isShared)
-    );
+    const isUnlocked = ({ key }: LockTarget): boolean =>
+      options.isPreLock === true ? !this.isPreLocked(key) : needsLock(this.heldLock(key), options.isShared);
+    const targets = requested.every(isUnlocked) ? requested : requested.filter(isUnlocked);
     if (targets.length === 0) return targets;
     this.assertAlive();
     if (this.#statementLocks !== undefined && options.isShared) {
@@ -410,115 +427,127 @@ export class PessimisticLocks {
     options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
-    const [first] = targets as [LockTarget];
     const choosesPrimary = this.#primary === undefined;
-    if (choosesPrimary) this.#setPrimary(this.#statementLocks?.lastPrimaryIn(targets) ?? first.key);
-    const reused: LockedKey[] = [];
-    const statementLocks = this.#statementLocks;
-    const otherTargets = statementLocks === undefined ? targets : targets.filter((target) => {
-      const reusedLock = statementLocks.reuse(target, options, this.#now());
-      if (reusedLock !== undefined) reused.push(reusedLock);
-      return reusedLock === undefined;
-    });
-    const { session } = this.#txn;
-    if (reused.length > 0) {
-      session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.length });
+    if (choosesPrimary) {
+      this.#setPrimary(this.#statementLocks?.lastPrimaryIn(targets) ?? (targets[0] as LockTarget).key);
     }
-    if (otherTargets.length === 0) return reused;
+    const reuse = this.#statementLocks && this.#reuseLocks(targets, options);
+    if (reuse?.otherTargets.length === 0) return reuse.reused;
+    targets = reuse?.otherTargets ?? targets;
+    const { oracle } = this.#txn.session;
     const waitUntil = options.waitMs === 0 ? undefined : this.#now() + options.waitMs;
     // Retry write conflicts with a new forUpdateTs. If the caller fixed it, a newer version is an error.
     for (let { recentTs } = options;; recentTs = undefined) {
-      const ts = options.forUpdateTs ?? recentTs ?? await session.oracle.timestamp(operation);
+      const ts = options.forUpdateTs ?? recentTs ?? await oracle.timestamp(operation);
+      const forUpdateTs = this.hasPreLocks ? this.#notBehindPreLocks(targets, ts) : ts;
+      const issued = oracle.waitUntilIssued?.(forUpdateTs as Timestamp, operation);
+      if (issued !== undefined) await issued;
+      const call = this.#startCall(targets, { options, forUpdateTs, waitUntil });
+      const child = operation.fork({ isolatesUndetermined: true });
       try {
-        const locked = await this.#send(otherTargets, { ...NO_PRETENURE, options, ts, waitUntil }, operation);
-        // An absent key was not locked, so it cannot be the primary.
-        if (choosesPrimary && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
-        return reused.length === 0 ? locked : reused.concat(locked);
+        await sendLocks(call, targets, child);
       } catch (error) {
-        if (!(error instanceof WriteConflictError)) throw error;
-        // In WakeUpModeNormal, TiKV wakes a waiter with a write conflict even if nothing was committed.
-        if (options.forUpdateTs !== undefined && error.conflictCommitTs > options.forUpdateTs) throw error;
-        await operation.backoffs.wait("txnLockFast", error);
+        operation.join(child);
+        await this.#backOffOrThrow(call, error, operation);
+        continue;
       }
+      operation.join(child);
+      const locked = this.#endCall(call, targets);
+      // An absent key was not locked, so it cannot be the primary.
+      if (choosesPrimary && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
+      return reuse?.reused.concat(locked) ?? locked;
     }
   }
 
-  async #send(
+  /** Separates the targets that an earlier run of the statement has locked. */
+  #reuseLocks(
     targets: readonly LockTarget[],
-    { options, ts, waitUntil }: LockAttempt,
-    operation: Operation,
-  ): Promise<LockedKey[]> {
-    // TiKV never lowers the for_update_ts of a lock, and that of a fair pre-lock can be ahead of the TSO.
-    const isBehind = ts < this.#forUpdateTs &&
-      targets.some(({ key }) => this.isPreLocked(key));
-    const forUpdateTs = isBehind ? this.#forUpdateTs : ts;
-    const issued = this.#txn.session.oracle.waitUntilIssued?.(forUpdateTs as Timestamp, operation);
-    if (issued !== undefined) await issued;
+    options: LockCallOptions,
+  ): { readonly reused: LockedKey[]; readonly otherTargets: readonly LockTarget[] } {
+    const reused: LockedKey[] = [];
+    const otherTargets = targets.filter((target) => {
+      const reusedLock = this.#statementLocks?.reuse(target, options, this.#now());
+      if (reusedLock !== undefined) reused.push(reusedLock);
+      return reusedLock === undefined;
+    });
+    if (reused.length > 0) {
+      this.#txn.session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.length });
+    }
+    return { reused, otherTargets };
+  }
+
+  /** TiKV never lowers the for_update_ts of a lock, and that of a fair pre-lock can be ahead of the TSO. */
+  #notBehindPreLocks(targets: readonly LockTarget[], ts: bigint): bigint {
+    return ts < this.#forUpdateTs && targets.some(({ key }) => this.isPreLocked(key))
+      ? this.#forUpdateTs
+      : ts;
+  }
+
+  #startCall(
+    targets: readonly LockTarget[],
+    { options, forUpdateTs, waitUntil }: Pick<LockCall, "options" | "forUpdateTs" | "waitUntil">,
+  ): LockCall {
     this.#raiseForUpdateTs(forUpdateTs);
-    const primary = this.#primary as Uint8Array;
-    const locked = new Map<LockTarget, LockedKey>();
-    const isFirstLock = targets.length === 1 && this.size === 0 && this.#undetermined.size === 0 &&
-      !this.hasPreLocks && options.isInCommit !== true;
-    const [first] = targets as [LockTarget];
-    // An error response proves that a key is not locked only for a single-key request or a no-wait batch.
-    const settled = targets.length === 1 || options.onBlocked !== undefined
-      ? targets.filter(({ key }) => !this.#undetermined.has(key))
-      : [];
-    let isResponseConclusive = settled.length > 0;
-    // From here a request may be in flight, even after the call ends.
-    for (const { key } of targets) this.#undetermined.add(key);
-    const call: LockCall = {
-      ...NO_PRETENURE,
+    const undetermined = this.#undetermined;
+    const isSingle = targets.length === 1;
+    const call = new LockCall(this, {
       options,
       txn: this.#txn,
-      primary,
+      primary: this.#primary as Uint8Array,
       forUpdateTs,
       waitUntil,
-      isFirstLock,
-      allowsConflict: options.isFair && targets.length === 1 && !options.isShared,
-      onLocked: (key) => {
-        locked.set(key.target, key);
-        this.#raiseForUpdateTs(key.forUpdateTs);
-        if (key.conflictTs > 0n) this.#isContended = true;
-        const isMissing = options.locksOnlyIfExists && key.exists !== true;
-        // Start heartbeats now: locking the other keys may take longer than the TTL.
-        if (isMissing || !equalBytes(key.target.key, primary)) return;
-        this.#heartbeat.start(primary, { ttlMs: this.#txn.lockTtlMs });
-      },
-      onAbandon: (pendingTargets, response) => {
-        isResponseConclusive = false;
-        this.#abandonedRequests.track({ keys: pendingTargets.map(({ key }) => key), forUpdateTs }, response);
-      },
-    };
-    const child = operation.fork({ isolatesUndetermined: true });
-    try {
-      await sendLocks(call, targets, child);
-    } catch (error) {
-      if (isResponseConclusive && this.#requested.length === 1) this.#undetermined.delete(first.key);
-      throw error;
-    } finally {
-      operation.join(child);
+      isFirstLock: isSingle && this.size === 0 && undetermined.size === 0 && !this.hasPreLocks &&
+        options.isInCommit !== true,
+      allowsConflict: options.isFair && isSingle && !options.isShared,
+    });
+    // An error response proves that a key is not locked only for a single-key request or a no-wait batch.
+    if (isSingle || options.onBlocked !== undefined) {
+      call.conclusive = undetermined.size === 0
+        ? targets
+        : targets.filter(({ key }) => !undetermined.has(key));
     }
-    if (locked.size < targets.length) {
-      this.#isContended = true;
-      for (const target of isResponseConclusive ? settled : []) {
-        if (!locked.has(target)) this.#undetermined.delete(target.key);
-      }
-    }
-    return targets.map((target) => locked.get(target)).filter((lock) => lock !== undefined);
+    // From here a request may be in flight, even after the call ends.
+    for (const { key } of targets) undetermined.add(key);
+    return call;
+  }
+
+  /** Handles a failed call: backs off if a new forUpdateTs may succeed, and otherwise throws the error. */
+  #backOffOrThrow(
+    { options, conclusive = [] }: LockCall,
+    error: unknown,
+    operation: Operation,
+  ): Promise<unknown> {
+    if (this.#requested.length === 1) conclusive.forEach(({ key }) => this.#undetermined.delete(key));
+    if (!(error instanceof WriteConflictError)) throw error;
+    // In WakeUpModeNormal, TiKV wakes a waiter with a write conflict even if nothing was committed.
+    if (options.forUpdateTs !== undefined && error.conflictCommitTs > options.forUpdateTs) throw error;
+    return operation.backoffs.wait("txnLockFast", error);
+  }
+
+  /** Returns the locks that a call has acquired, in the order of its targets. */
+  #endCall({ locked, conclusive }: LockCall, targets: readonly LockTarget[]): LockedKey[] {
+    if (targets.every((target, index) => locked[index]?.target === target)) return locked;
+    const byTarget = new Map(locked.map((lock) => [lock.target, lock]));
+    if (byTarget.size < targets.length) this.#isContended = true;
+    for (const target of conclusive ?? []) if (!byTarget.has(target)) this.#undetermined.delete(target.key);
+    return targets.map((target) => byTarget.get(target)).filter((lock) => lock !== undefined);
   }
 
   #record(locked: readonly LockedKey[], options: LockCallOptions): void {
+    for (const key of this.#requested) this.#undetermined.delete(key);
     const acquired = options.locksOnlyIfExists ? locked.filter(({ exists }) => exists === true) : locked;
     if (options.isPreLock === true) {
       for (const lock of acquired) (this.#preLocks ??= new KeyMap()).set(lock.target.key, lock);
       return;
     }
-    // With lock_only_if_exists, TiKV does not lock a missing key, but raises the for_update_ts of its pre-lock.
-    for (const lock of locked) {
-      if (this.#preLocks?.get(lock.target.key)?.exists === false) this.#preLocks.set(lock.target.key, lock);
+    const preLocks = this.#preLocks;
+    if (preLocks !== undefined) {
+      // With lock_only_if_exists, TiKV does not lock a missing key, but raises the for_update_ts of its pre-lock.
+      for (const lock of locked) {
+        if (preLocks.get(lock.target.key)?.exists === false) preLocks.set(lock.target.key, lock);
+      }
+      for (const { target } of acquired) preLocks.delete(target.key);
     }
-    for (const { target } of acquired) this.#preLocks?.delete(target.key);
     if (this.#statementLocks === undefined) return this.#hold(acquired, options.isShared);
     for (const lock of acquired) {
       if (this.#statementLocks.current.has(lock.target.key)) continue;
@@ -603,12 +632,6 @@ export class PessimisticLocks {
   #formatKey(key: Uint8Array): string {
     return redactKey(key, this.#txn.session.settings.revealKeys);
   }
-}
-
-/** One attempt of a lock call. */
-interface LockAttempt extends Pick<LockCall, "options" | "waitUntil"> {
-  /** The for-update timestamp to request. */
-  readonly ts: bigint;
 }
 
 export interface HeldLock {

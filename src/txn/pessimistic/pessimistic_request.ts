@@ -14,10 +14,17 @@ import { noopObserver } from "../../observe/events.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { isPromise } from "../../async/runtime.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { NO_PRETENURE } from "../../bytes/pretenure.ts";
+import { NO_PRETENURE, nonPretenuredArray } from "../../bytes/pretenure.ts";
 import { redactKey } from "../../bytes/redact.ts";
 import { TikvError, withContext } from "../../errors.ts";
-import { batchByBytes, type ItemsShard, runShards, shardItems, splitInHalf } from "../../plan/shard.ts";
+import {
+  batchByBytes,
+  groupByCachedRegion,
+  groupByRegion,
+  type ItemsShard,
+  runShards,
+  splitInHalf,
+} from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
 import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
@@ -27,7 +34,6 @@ import { elapsedMsOf, type TxnContext } from "../context.ts";
 import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, toWriteError } from "../locks/write_error.ts";
 import { expandSharedLock, formatOwner, type LockWaitHandle } from "../locks/lock.ts";
-import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
 export interface LockCallOptions {
@@ -91,8 +97,21 @@ export interface LockedKey {
   readonly forUpdateTs: bigint;
 }
 
+/** A lock request whose caller stopped waiting for the response. */
+export interface AbandonedRequest {
+  readonly keys: readonly Uint8Array[];
+  readonly forUpdateTs: bigint;
+}
+
+/** Follows a lock call while its requests are in flight. */
+export interface LockListener {
+  onLocked(call: LockCall, locked: LockedKey): void;
+  /** Called with the pending response of an abandoned request, which may still acquire its locks. */
+  onAbandon(request: AbandonedRequest, response: Promise<PessimisticLockResponse>): void;
+}
+
 /** The state that all requests of one lock call share. */
-export interface LockCall {
+export class LockCall {
   readonly options: LockCallOptions;
   readonly txn: TxnContext;
   readonly primary: Uint8Array;
@@ -103,9 +122,27 @@ export interface LockCall {
   readonly isFirstLock: boolean;
   /** Use WakeUpModeForceLock, which locks the key despite a newer version and reports the conflict. */
   readonly allowsConflict: boolean;
-  readonly onLocked: (locked: LockedKey) => void;
-  /** Called with the pending response of an abandoned request, which may still acquire its locks. */
-  readonly onAbandon: (targets: readonly LockTarget[], response: Promise<PessimisticLockResponse>) => void;
+  readonly listener: LockListener;
+  /** The acquired locks, in the order of their responses. */
+  readonly locked: LockedKey[] = nonPretenuredArray();
+  /** The targets that are locked only if a response says so. Cleared when a request is abandoned. */
+  conclusive: readonly LockTarget[] | undefined;
+  /** Whether a batch was skipped; see `LockCallOptions.onBlocked`. */
+  isBlocked = false;
+
+  constructor(
+    listener: LockListener,
+    init: Omit<LockCall, "listener" | "locked" | "conclusive" | "isBlocked">,
+  ) {
+    this.options = init.options;
+    this.txn = init.txn;
+    this.primary = init.primary;
+    this.forUpdateTs = init.forUpdateTs;
+    this.waitUntil = init.waitUntil;
+    this.isFirstLock = init.isFirstLock;
+    this.allowsConflict = init.allowsConflict;
+    this.listener = listener;
+  }
 }
 
 /** The keys of one request. */
@@ -129,7 +166,12 @@ class LockBatch implements LateResponseHandler {
   }
 
   onResponse(response: Promise<unknown>): void {
-    this.call.onAbandon(this.targets, response as Promise<PessimisticLockResponse>);
+    const { listener, forUpdateTs } = this.call;
+    this.call.conclusive = undefined;
+    listener.onAbandon(
+      { keys: this.targets.map(keyOf), forUpdateTs },
+      response as Promise<PessimisticLockResponse>,
+    );
   }
 }
 
@@ -146,20 +188,14 @@ export function sendLocks(
 }
 
 function sendBatches(call: LockCall, batches: LockBatch[], operation: Operation): Promise<void> {
-  let isBlocked = false;
-  const work = (batch: LockBatch, child: Operation) => lockBatch(batch, onBlocked, child);
-  const onBlocked = call.options.onBlocked && ((key: Uint8Array): void => {
-    isBlocked = true;
-    call.options.onBlocked?.(key);
-  });
   const run = { ...NO_PRETENURE, operation, concurrency: call.txn.session.routing.concurrency };
   const primaryIndex = batches.length === 1
     ? -1
     : batches.findIndex((batch) => batch.targets.some(({ key }) => equalBytes(key, call.primary)));
-  if (primaryIndex < 0) return runShards(batches, work, run);
+  if (primaryIndex < 0) return runShards(batches, lockBatch, run);
   // A resolver would roll back a secondary lock whose primary is missing.
-  return runShards(batches.splice(primaryIndex, 1), work, run)
-    .then(() => isBlocked ? undefined : runShards(batches, work, run));
+  return runShards(batches.splice(primaryIndex, 1), lockBatch, run)
+    .then(() => call.isBlocked ? undefined : runShards(batches, lockBatch, run));
 }
 
 /** Groups keys by region and size. Returns a promise only if it must load a region. */
@@ -168,17 +204,31 @@ function buildBatches(
   targets: readonly LockTarget[],
   { operation, isRetry }: { readonly operation: Operation; readonly isRetry: boolean },
 ): LockBatch[] | Promise<LockBatch[]> {
-  const { routing: { regions }, settings } = call.txn.session;
+  const grouping = { regions: call.txn.session.routing.regions, keyOf, operation };
+  const cached = groupByCachedRegion(targets, grouping);
+  if (cached !== undefined) return splitGroups(call, cached, { isRetry });
+  return groupByRegion(targets, grouping).then((groups) => splitGroups(call, groups, { isRetry }));
+}
+
+function splitGroups(
+  call: LockCall,
+  groups: readonly ItemsShard<LockTarget>[],
+  options: { readonly isRetry: boolean },
+): LockBatch[] {
+  const { settings } = call.txn.session;
   const batchBytes = settings.commitBatchBytes;
   const sizeOf = lockSizer(call.primary, { batchBytes, settings });
-  const shards = shardItems(targets, {
-    regions,
-    operation,
-    keyOf: ({ key }) => key,
-    toBatches: (items) => batchByBytes(items, sizeOf, batchBytes),
-  });
-  const toBatch = (shard: ItemsShard<LockTarget>): LockBatch => new LockBatch(call, shard, { isRetry });
-  return isPromise(shards) ? shards.then((loaded) => loaded.map(toBatch)) : shards.map(toBatch);
+  const batches: LockBatch[] = [];
+  for (const { region, items: group } of groups) {
+    for (const items of batchByBytes(group, sizeOf, batchBytes)) {
+      batches.push(new LockBatch(call, { region, items }, options));
+    }
+  }
+  return batches;
+}
+
+function keyOf({ key }: LockTarget): Uint8Array {
+  return key;
 }
 
 /** The locks that have blocked a batch. */
@@ -195,30 +245,25 @@ interface Blockers {
 /** Locks the keys of a batch. Returns replacement batches if it must be regrouped. */
 async function lockBatch(
   batch: LockBatch,
-  onBlocked: LockCallOptions["onBlocked"],
   operation: Operation,
 ): Promise<LockBatch[] | undefined> {
   const { call } = batch;
-  const { session, context, locks, startTs } = call.txn;
-  // PessimisticLock is idempotent: a retry finds the transaction's own lock.
-  const sender = idempotentSender(session.routing.sender);
   let blockers: Blockers | undefined;
   try {
     for (;;) {
       operation.deadline.throwIfExpired("lock keys");
-      const body = lockBody(call, batch, waitMsOf(call, blockers?.ttlMs, operation));
-      const options = { ...NO_PRETENURE, context, isRetry: batch.isRetry, lateHandler: batch };
-      const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
       const attempts = operation.attempts;
       const sentAt = operation.environment.clock.now();
+      const pending = sendLock(
+        batch,
+        waitMsOf(call, { ttlMs: blockers?.ttlMs, now: sentAt }, operation),
+        operation,
+      );
       let response: PessimisticLockResponse | typeof STALE;
       try {
-        response = await sender.send(batch.region, request, operation);
+        response = await pending;
       } catch (error) {
-        const halves = splitInHalf({ region: batch.region, items: batch.targets }, error);
-        // The response was too large. The locks are acquired, and smaller requests return their values.
-        operation.clearUndetermined();
-        return halves.map((half) => new LockBatch(call, half, { isRetry: true }));
+        return await regroupAfterError(batch, error, operation);
       }
       if (response === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });
       if (operation.attempts > attempts + 1) batch.isRetry = true;
@@ -229,29 +274,63 @@ async function lockBatch(
       blockers ??= {
         startTs: call.options.owners?.startTs ?? new Set(),
         blocker: undefined,
-        watch: locks.lockWaits.watch(startTs),
+        watch: call.txn.locks.lockWaits.watch(call.txn.startTs),
       };
       const blocker = response.errors[0]?.locked ?? response.errors[0]?.conflict;
-      if (onBlocked !== undefined && blocker !== undefined) {
+      if (call.options.onBlocked !== undefined && blocker !== undefined) {
         if ("lockVersion" in blocker) blockers.startTs.add(blocker.lockVersion);
-        return void onBlocked(blocker.key);
+        call.isBlocked = true;
+        return void call.options.onBlocked(blocker.key);
       }
       await handleKeyErrors(call, { batch, blockers, errors: response.errors, sentAt }, operation);
     }
   } catch (error) {
-    const blocker = blockers?.blocker;
-    const { deadline } = operation;
-    if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
-    // Report the blocking lock, which explains the timeout better than the last error.
-    const keyText = redactKey(blocker.key, session.settings.revealKeys);
-    const timeoutError = deadline.timeoutError(
-      `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`,
-      error,
-    );
-    throw withContext(timeoutError, { waits: operation.backoffs.waits() });
+    throw explainTimeout(call, { error, blocker: blockers?.blocker }, operation);
   } finally {
     blockers?.watch.done();
   }
+}
+
+function sendLock(
+  batch: LockBatch,
+  waitMs: bigint,
+  operation: Operation,
+): Promise<PessimisticLockResponse | typeof STALE> {
+  const { session: { routing: { sender } }, context } = batch.call.txn;
+  const options = { ...NO_PRETENURE, context, isRetry: batch.isRetry, lateHandler: batch };
+  const request = sender.request(COMMANDS.KvPessimisticLock, lockBody(batch.call, batch, waitMs), options);
+  return sender.send(batch.region, request, operation);
+}
+
+/** Returns the batches to send after a lost or oversized response. Rethrows any other error. */
+async function regroupAfterError(
+  { call, region, targets }: LockBatch,
+  error: unknown,
+  operation: Operation,
+): Promise<LockBatch[]> {
+  // PessimisticLock is idempotent: a retry finds the transaction's own lock.
+  if (TikvError.is(error) && error.kind === "undetermined") {
+    operation.clearUndetermined();
+    await operation.backoffs.wait("regionMiss", error, { regionId: region.id });
+    return await buildBatches(call, targets, { operation, isRetry: true });
+  }
+  const halves = splitInHalf({ region, items: targets }, error);
+  // The response was too large. The locks are acquired, and smaller requests return their values.
+  operation.clearUndetermined();
+  return halves.map((half) => new LockBatch(call, half, { isRetry: true }));
+}
+
+/** After a timeout, reports the blocking lock, which explains it better than the last error. */
+function explainTimeout(
+  { txn }: LockCall,
+  { error, blocker }: { readonly error: unknown; readonly blocker: LockInfo | undefined },
+  operation: Operation,
+): unknown {
+  const { deadline } = operation;
+  if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) return error;
+  const keyText = redactKey(blocker.key, txn.session.settings.revealKeys);
+  const action = `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`;
+  return withContext(deadline.timeoutError(action, error), { waits: operation.backoffs.waits() });
 }
 
 /** Returns the for_update_ts of the locks that a request acquired; undefined if it failed. */
@@ -283,7 +362,7 @@ function handleLocked(call: LockCall, { targets }: LockBatch, response: Pessimis
       const isConflict = type === PessimisticLockKeyResultType.LockResultLockedWithConflict;
       // LockedWithConflict always returns the value and existence.
       const hasExistence = isConflict || returnsValues || checksExistence;
-      call.onLocked({
+      addLocked(call, {
         target,
         exists: hasExistence ? existence : undefined,
         value: existence && (isConflict || returnsValues) ? value : undefined,
@@ -299,8 +378,13 @@ function handleLocked(call: LockCall, { targets }: LockBatch, response: Pessimis
     }
     const value = returnsValues && isMissing === false ? response.values[index] : undefined;
     const exists = isMissing === undefined ? undefined : !isMissing;
-    call.onLocked({ target, exists, value, conflictTs: 0n, forUpdateTs });
+    addLocked(call, { target, exists, value, conflictTs: 0n, forUpdateTs });
   });
+}
+
+function addLocked(call: LockCall, locked: LockedKey): void {
+  call.locked.push(locked);
+  call.listener.onLocked(call, locked);
 }
 
 function resultCountError(requested: number, returned: number): TikvError<"protocol"> {
@@ -368,17 +452,16 @@ async function handleKeyErrors(
 /** Returns the request's `wait_timeout`; negative for no-wait. */
 function waitMsOf(
   { txn, waitUntil }: LockCall,
-  blockerTtlMs: number | undefined,
+  { ttlMs: blockerTtlMs, now }: Pick<Blockers, "ttlMs"> & { readonly now: number },
   { deadline }: Operation,
 ): bigint {
-  const { clock } = txn.session.settings.environment;
   if (waitUntil === undefined) return -1n;
   const maxWaitMs = Math.min(
-    waitUntil - clock.now(),
+    waitUntil - now,
     MAX_STORE_WAIT_MS,
     Math.max(blockerTtlMs ?? Infinity, ACTIVE_LOCK_BACKOFF_MS),
   );
-  const availableMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
+  const availableMs = Math.min(Math.max(0, deadline.at - now), txn.session.settings.attemptTimeoutMs);
   // Leave time before the deadline to receive the lock's owner and retry once.
   const waitMs = Math.ceil(clampBackoffMs(maxWaitMs, availableMs) ?? availableMs);
   // 0 would select TiKV's default timeout.
@@ -388,8 +471,7 @@ function waitMsOf(
 /** Builds a PessimisticLockRequest. A negative `waitMs` means no-wait. */
 function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): PessimisticLockBody {
   const { txn, forUpdateTs, options } = call;
-  return {
-    ...NO_PRETENURE,
+  const body = {
     mutations: targets.map(({ key, shouldNotExist }) => ({
       ...NO_PRETENURE,
       op: options.isShared ? Op.SharedPessimisticLock : Op.PessimisticLock,
@@ -415,6 +497,8 @@ function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): Pessi
       ? PessimisticLockWakeUpMode.WakeUpModeForceLock
       : PessimisticLockWakeUpMode.WakeUpModeNormal,
   };
+  // A copy, which V8 does not pretenure.
+  return { ...body };
 }
 
 /** client-go's `skipResolveThresholdMs`. */

@@ -14,7 +14,7 @@ import type { TxnContext } from "../context.ts";
 import { sendKeys } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { toWriteError } from "../locks/write_error.ts";
-import { lockedAt } from "./pessimistic_request.ts";
+import { type AbandonedRequest, lockedAt } from "./pessimistic_request.ts";
 
 export interface PessimisticRollback {
   readonly keys: readonly Uint8Array[];
@@ -53,12 +53,6 @@ export class PendingRollbacks {
     const rollbacks = keys.flatMap((key) => this.#running.get(key) ?? []);
     if (rollbacks.length > 0) await operation.deadline.race(Promise.all(rollbacks), "release locks");
   }
-}
-
-/** A lock request whose caller stopped waiting for the response. */
-export interface AbandonedRequest {
-  readonly keys: readonly Uint8Array[];
-  readonly forUpdateTs: bigint;
 }
 
 export interface AbandonedLockDependencies {

@@ -11,6 +11,7 @@ import { KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts
 import { needsLock } from "../pessimistic/pessimistic.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
+import type { ReadLog } from "../serializable/read_set.ts";
 import type { TransactionData } from "./data.ts";
 import type { ValidationMode } from "./reads.ts";
 
@@ -80,25 +81,15 @@ async function lockPessimistic(
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
   const { keys, waitMs, isShared, resultKind, onlyIfExists } = request;
-  const { buffer, locks, reads, hooks } = data;
+  const { locks, reads, hooks } = data;
   const { statement, log } = reads;
-  const validationMode = validationModeOf(request);
-  const targets: LockTarget[] = [];
-  for (const key of keys) {
-    if (!needsLock(locks.heldLock(key), isShared)) continue;
-    if (isShared && isWritten(data, key)) {
-      throw new TikvError("misuse", "Cannot lock the key in share mode: the transaction has written it");
-    }
-    // Check the buffer limits before acquiring the lock.
-    if (!onlyIfExists) buffer.updateFlags(key, []);
-    targets.push({ ...NO_PRETENURE, key, shouldNotExist: isInsert(data, key) });
-  }
+  const targets = unlockedTargets(data, request);
   const values = resultKind === "values" || onlyIfExists;
   // Missing keys stay unlocked, so fetch the statement's read timestamp first. If such a key is inserted
   // later, locking it then reports a conflict.
   if (onlyIfExists) await statement?.source(operation);
   if (waitMs !== Infinity && hooks !== undefined) {
-    for (const key of keys) (hooks.timedKeys ??= new KeySet()).add(key);
+    keys.forEach((key) => (hooks.timedKeys ??= new KeySet()).add(key));
   }
   const options = {
     forUpdateTs: statement?.readTs,
@@ -122,6 +113,45 @@ async function lockPessimistic(
     throw error;
   }
   statement?.onLocked(locked);
+  const result = recordLocked(data, request, { locked, log });
+  if (resultKind === "nothing") return result;
+  const heldKeys = keys.filter((key) => !result.has(key));
+  if (heldKeys.length > 0) {
+    // Read the keys that were already locked; no other transaction can have written them since.
+    const read = { operation, writes: data.buffer, validation: validationModeOf(request) };
+    const storedValues = await reads.batchGet(heldKeys, read);
+    heldKeys.forEach((key) =>
+      result.set(key, { exists: storedValues.has(key), value: storedValues.get(key) })
+    );
+  }
+  applyBufferedWrites(data, result);
+  return result;
+}
+
+/** Returns the keys that need a lock request. */
+function unlockedTargets(data: TransactionData, { keys, isShared, onlyIfExists }: LockRequest): LockTarget[] {
+  const { buffer, locks } = data;
+  const targets: LockTarget[] = [];
+  for (const key of keys) {
+    if (!needsLock(locks.heldLock(key), isShared)) continue;
+    if (isShared && isWritten(data, key)) {
+      throw new TikvError("misuse", "Cannot lock the key in share mode: the transaction has written it");
+    }
+    // Check the buffer limits before acquiring the lock.
+    if (!onlyIfExists) buffer.updateFlags(key, []);
+    targets.push({ ...NO_PRETENURE, key, shouldNotExist: isInsert(data, key) });
+  }
+  return targets;
+}
+
+/** Adds what the new locks have read to the read log, and returns it. */
+function recordLocked(
+  data: TransactionData,
+  request: LockRequest,
+  { locked, log }: { readonly locked: readonly LockedKey[]; readonly log: ReadLog | undefined },
+): KeyMap<LockedValue> {
+  const { resultKind } = request;
+  const validationMode = validationModeOf(request);
   const result = new KeyMap<LockedValue>();
   for (const { target: { key, shouldNotExist }, exists = false, value, forUpdateTs: ts } of locked) {
     if (resultKind !== "nothing") result.set(key, { exists, value });
@@ -131,21 +161,6 @@ async function lockPessimistic(
     if (validationMode === "nothing" || log === undefined || isWritten(data, key)) continue;
     log.addKey({ key, exists, value: validationMode === "values" ? value : undefined, ts });
   }
-  if (resultKind === "nothing") return result;
-  // Read the keys that were already locked; no other transaction can have written them since.
-  const alreadyLockedKeys = keys.filter((key) => !result.has(key));
-  if (alreadyLockedKeys.length > 0) {
-    const storedValues = await data.reads.batchGet(alreadyLockedKeys, {
-      operation,
-      writes: data.buffer,
-      validation: validationMode,
-    });
-    for (const key of alreadyLockedKeys) {
-      const value = storedValues.get(key);
-      result.set(key, { exists: value !== undefined, value });
-    }
-  }
-  applyBufferedWrites(data, result);
   return result;
 }
 
