@@ -10,9 +10,9 @@ import { startServer } from "../../bench/harness/process.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 
 const BUDGETS = {
-  "txn1-1pc": { bytes: 29_500, promises: 42 },
-  "txn1-pessimistic": { bytes: 58_500, promises: 75 },
-  "txn2-update": { bytes: 49_500, promises: 75 },
+  "txn1-1pc": { bytes: 22_500, promises: 32 },
+  "txn1-pessimistic": { bytes: 43_500, promises: 59 },
+  "txn2-update": { bytes: 43_000, promises: 66 },
 };
 
 /** Transactions share their timers. One timer for each transaction exceeds this. */
