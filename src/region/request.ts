@@ -168,7 +168,8 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   const permit = lane.tryAcquire(admissionRequest, now);
   if (permit !== undefined) return sendWithPermit(options, args, { now, body, permit });
   request.sentAt = now;
-  return sendAfterWait(options, args, { lane, request: admissionRequest, body });
+  // If the originals outlived a burst's wait, V8 would pretenure them for every later request.
+  return sendAfterWait(options, { ...args }, { lane, request: { ...admissionRequest }, body });
 }
 
 interface Departure<P extends Permit | undefined> {
