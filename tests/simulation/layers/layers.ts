@@ -15,4 +15,8 @@ export const LAYERS: Readonly<Record<string, () => Promise<WorkloadClass>>> = {
   "counter": async () => (await import("./recipes.ts")).CounterWorkload,
   "large-values": async () => (await import("./recipes.ts")).FilesWorkload,
   "log-consumer": async () => (await import("./recipes.ts")).LogConsumerWorkload,
+  "tenants": async () => (await import("./tenants.ts")).TenantsWorkload,
+  "cache": async () => (await import("./cache.ts")).CacheWorkload,
+  "rate-limiter": async () => (await import("./raw_recipes.ts")).RateLimiterWorkload,
+  "sessions": async () => (await import("./raw_recipes.ts")).SessionsWorkload,
 };

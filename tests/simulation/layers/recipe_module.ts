@@ -31,6 +31,13 @@ export async function importRecipe<T>(
   }
 }
 
+/** Returns the part of a program that begins with `from` and ends before `to`. */
+export function section(code: string, from: string, to: string): string {
+  const [start, end] = [code.indexOf(from), code.indexOf(to)];
+  if (start < 0 || end < start) throw new Error(`The recipe has no "${from}" before "${to}"`);
+  return code.slice(start, end);
+}
+
 const ROOT = new URL("../../../", import.meta.url);
 
 const PRELUDE = `

@@ -18,7 +18,11 @@ export interface Workload {
   check(client: Client): Promise<void>;
 }
 
-export type WorkloadClass = new (sim: Simulation) => Workload;
+export interface WorkloadClass {
+  /** Whether it writes raw data with TTLs, for which the cluster uses API V2. */
+  readonly isRaw?: boolean;
+  new (sim: Simulation): Workload;
+}
 
 /** Picks the mode, isolation level and commit protocol of a call. */
 export function randomCallOptions({ random }: Simulation): TransactionOptions {

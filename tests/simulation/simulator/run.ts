@@ -94,7 +94,7 @@ async function runOnce(scenario: Scenario): Promise<ScenarioResult> {
 }
 
 async function runLayer(scenario: Scenario): Promise<ScenarioResult> {
-  const { seed, layer, apiVersion, stores, clients, skewMs, faults, tsoStepMs } = scenario;
+  const { seed, layer, stores, clients, skewMs, faults, tsoStepMs } = scenario;
   const LayerWorkload = await LAYERS[layer]?.();
   if (LayerWorkload === undefined) {
     throw new RangeError(
@@ -102,10 +102,12 @@ async function runLayer(scenario: Scenario): Promise<ScenarioResult> {
     );
   }
   const trace = new Trace();
+  const apiVersion = LayerWorkload.isRaw ? "v2" : scenario.apiVersion;
   let run: LayerRun | undefined;
   let virtualMs = 0;
   await simulate(seed, {
     clients,
+    mode: LayerWorkload.isRaw ? "both" : "txn",
     splitKeys: [],
     hasFaults: false,
     timeoutMs: TIMEOUT_MS,
