@@ -126,7 +126,9 @@ export async function processControl(
     async readdressStore(id): Promise<void> {
       const server = serverOf(id);
       const address = await freeAddress();
-      const args = server.launch.args.map((arg) => arg.startsWith("--addr=") ? `--addr=${address}` : arg);
+      const args = server.launch.args.map((arg) =>
+        arg.replace(/^(--addr|--advertise-addr)=.*/, `$1=${address}`)
+      );
       await server.stop();
       await server.start({ ...server.launch, address, args });
       await cluster.ready();
