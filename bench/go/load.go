@@ -242,7 +242,8 @@ func runPhase(call func(turn int) error, one phase) (int64, []time.Duration) {
 			turn := i * 61
 			calls := 0
 			due := time.Now().Add(time.Duration(rand.Float64() * float64(interval)))
-			for ; !stop.Load(); calls++ {
+			// On a busy machine, a short round can end before its first call.
+			for ; calls == 0 || !stop.Load(); calls++ {
 				if interval > 0 {
 					time.Sleep(time.Until(due))
 					check(call(turn + calls))
