@@ -187,10 +187,12 @@ export class Lane implements Outlet<WaitingRequest> {
 
   neededMs({ request: { command, operation }, isStarted, startedAt, expiresAt }: WaitingRequest): number {
     if (this.window.state !== "limited") return 0;
-    const { highestMs, latencyMs } = this.estimator;
+    const { highestMs, latencyMs, inFlight, rate } = this.estimator;
     if (command.isWrite && Math.min(highestMs, latencyMs) > expiresAt - startedAt) return Infinity;
     if (operation.work.isTransaction && !isStarted) return this.transactionMs;
-    return highestMs * (command.isWrite ? WRITE_MARGIN : 1);
+    if (!command.isWrite) return highestMs;
+    // `highestMs` falls as this client's requests drain, even if other clients refill the store's queue.
+    return Math.max(highestMs, Math.min(latencyMs, (inFlight + 1) / rate)) * WRITE_MARGIN;
   }
 
   pass(waiter: WaitingRequest, now: number): void {
