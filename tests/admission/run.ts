@@ -5,8 +5,14 @@ import { types } from "node:util";
 import { type Client, connect } from "../../mod.ts";
 import type { Clock } from "../../src/async/time/clock.ts";
 import { kindOf } from "../../src/errors.ts";
-import { ManualClock, MemoryNetwork, Playground, SeededRandom } from "../../src/playground/mod.ts";
-import type { Disturbance, Load, Scene } from "./scene.ts";
+import {
+  type Capacity,
+  ManualClock,
+  MemoryNetwork,
+  Playground,
+  SeededRandom,
+} from "../../src/playground/mod.ts";
+import { type Disturbance, type Load, type Scene, strengthAt } from "./scene.ts";
 
 export interface Call {
   readonly load: Load;
@@ -72,10 +78,10 @@ class Stage {
     let pdAddresses: readonly string[] = [];
     const network = new MemoryNetwork({ clock: this.clock, random }, {
       latencyMs: ({ address, direction }) => {
-        const kind = this.#isDisturbed(this.#now) ? disturbance?.kind : undefined;
+        const { kind, delayMs = 0 } = disturbance ?? {};
         const isSlow = kind === "latency step" || (kind === "slow PD" && pdAddresses.includes(address));
-        const ms = (roundTripMs * (1 + jitter * random.next()) + (isSlow ? disturbance?.delayMs ?? 0 : 0)) /
-          2;
+        const addedMs = isSlow ? delayMs * strengthAt(this.#scene, this.#now) : 0;
+        const ms = (roundTripMs * (1 + jitter * random.next()) + addedMs) / 2;
         return direction === "reply" ? this.#untilUnblocked(ms) : ms;
       },
     });
@@ -83,7 +89,7 @@ class Stage {
     pdAddresses = cluster.pdAddresses;
     for (let region = 1; region < 2 * stores.length; region++) await cluster.split(`${region}`);
     for (const [index, { id }] of cluster.stores().entries()) {
-      cluster.setStoreCapacity(id, stores[index]);
+      cluster.setStoreCapacity(id, this.#capacityOf(index));
       for (const region of [index, index + stores.length]) {
         if (!cluster.regionOf(`${region}/`).peers.some(({ storeId }) => storeId === id)) {
           await cluster.addPeer(`${region}/`, id);
@@ -94,25 +100,38 @@ class Stage {
     return cluster;
   }
 
-  /** Applies the disturbances that are not a matter of latency. They all affect the first store or region. */
-  async #disturb(cluster: Playground, { kind, from, to, delayMs, slowdown }: Disturbance): Promise<void> {
-    const [capacity] = this.#scene.stores;
+  #capacityOf(store: number): Capacity | undefined {
+    const { seed, stores, variability, disturbance } = this.#scene;
+    const capacity = stores[store];
+    if (capacity === undefined) return undefined;
+    const random = new SeededRandom(seed + store);
+    const excess = store === 0 && disturbance?.kind === "slow store" ? disturbance.slowdown - 1 : 0;
+    const serviceMs = (): number => {
+      // The few later calls of the old and the new client are compared, so chance must not separate them.
+      const noise = this.#now < this.#scene.to ? variability * (exponential(random) - 1) : 0;
+      return capacity.serviceMs * (1 + noise) * (1 + excess * strengthAt(this.#scene, this.#now));
+    };
+    return { serviceMs, concurrency: capacity.concurrency };
+  }
+
+  /** Applies the disturbances that are faults of the playground. They all affect the first store or region. */
+  async #disturb(cluster: Playground, disturbance: Disturbance): Promise<void> {
+    const { kind, from, to, delayMs, changesEveryMs = Infinity } = disturbance;
     const { id = 0n, address = "" } = cluster.stores()[0] ?? {};
-    const delay = { type: "delay", ms: delayMs } as const;
     await this.#sleepUntil(from, this.clock);
-    if (kind === "slow writes") cluster.faults.add({ method: ["RawPut", "KvPrewrite", "KvCommit"] }, delay);
-    else if (kind === "slow region") cluster.faults.add({ regionId: cluster.regionOf("0/").id }, delay);
-    else if (kind === "slow scans") cluster.faults.add({ method: "RawScan" }, delay);
-    else if (kind === "stalled PD") cluster.stallTso(to - from);
+    if (kind === "stalled PD") cluster.stallTso(to - from);
     else if (kind === "frozen store") cluster.network.setLink(address, "silent");
     else if (kind === "election") await cluster.dropLeader("0/");
-    else if (kind === "slow store" && capacity !== undefined) {
-      cluster.setStoreCapacity(id, { ...capacity, serviceMs: capacity.serviceMs * slowdown });
+    for (let at = from; at < to; at += changesEveryMs) {
+      const end = Math.min(at + changesEveryMs, to);
+      const delay = { type: "delay", ms: delayMs * strengthAt(this.#scene, (at + end) / 2) } as const;
+      if (kind === "slow writes") cluster.faults.add({ method: ["RawPut", "KvPrewrite", "KvCommit"] }, delay);
+      else if (kind === "slow region") cluster.faults.add({ regionId: cluster.regionOf("0/").id }, delay);
+      else if (kind === "slow scans") cluster.faults.add({ method: "RawScan" }, delay);
+      await this.#sleepUntil(end, this.clock);
+      cluster.faults.clear();
     }
-    await this.#sleepUntil(to, this.clock);
-    cluster.faults.clear();
     cluster.network.setLink(address, "up");
-    cluster.setStoreCapacity(id, capacity);
     if (kind === "election") await cluster.transferLeader("0/", id);
   }
 
@@ -132,8 +151,10 @@ class Stage {
       for (let caller = 0; caller < pace.callers; caller++) pending.push(loop());
     } else {
       const gapMs = 1_000 / pace.rate;
+      const random = new SeededRandom(this.#scene.seed + index);
+      const nextGapMs = (): number => this.#scene.hasRandomArrivals ? gapMs * exponential(random) : gapMs;
       // Identical loads are out of phase. Calls that are due within a tick start together.
-      for (let dueAt = from + gapMs * (index * 0.618 % 1); dueAt < to; dueAt += gapMs) {
+      for (let dueAt = from + gapMs * (index * 0.618 % 1); dueAt < to; dueAt += nextGapMs()) {
         if (dueAt > this.#now) await this.#sleepUntil(Math.max(dueAt, this.#now + TICK_MS));
         pending.push(this.#call(client, load, turn++));
       }
@@ -181,15 +202,11 @@ class Stage {
     return this.clock.now() - this.#origin;
   }
 
-  #isDisturbed(at: number): boolean {
-    const { from = 0, to = 0 } = this.#scene.disturbance ?? {};
-    return at >= from && at < to;
-  }
-
   /** Extends a delay that would end while the clients' event loop is blocked. */
   #untilUnblocked(ms: number): number {
     const { disturbance } = this.#scene;
-    const isBlocked = disturbance?.kind === "blocked event loop" && this.#isDisturbed(this.#now + ms);
+    const isBlocked = disturbance?.kind === "blocked event loop" &&
+      strengthAt(this.#scene, this.#now + ms) > 0;
     return isBlocked ? disturbance.to - this.#now : ms;
   }
 
@@ -203,6 +220,11 @@ class Stage {
   #sleepUntil(at: number, clock: Clock = this.#clientClock): Promise<void> {
     return new Promise((resolve) => clock.timer(at - this.#now, resolve));
   }
+}
+
+/** Has a mean of 1. */
+function exponential(random: SeededRandom): number {
+  return -Math.log(1 - random.next());
 }
 
 const TICK_MS = 2;

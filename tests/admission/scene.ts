@@ -59,6 +59,8 @@ export interface Disturbance {
   readonly delayMs: number;
   /** How many times slower a slow store is. */
   readonly slowdown: number;
+  /** If set, the delay or the slowdown changes at this interval, to a random part of its full size. */
+  readonly changesEveryMs?: number | undefined;
 }
 
 export interface Scene {
@@ -74,6 +76,10 @@ export interface Scene {
   readonly roundTripMs: number;
   /** The largest random addition to a message's latency, as a fraction of it. */
   readonly jitter: number;
+  /** The share of a request's service time that is exponentially distributed. The rest is constant. */
+  readonly variability: number;
+  /** Whether the calls of an open loop arrive as a Poisson process, or at equal intervals. */
+  readonly hasRandomArrivals: boolean;
   /** Each store leads two regions, and calls rotate over the regions. Undefined is unlimited. */
   readonly stores: readonly ({ readonly serviceMs: number; readonly concurrency: number } | undefined)[];
   /** Whether each client has admission control. The last is new: it connects for the `later` loads. */
@@ -205,8 +211,22 @@ export function drawScene(seed: number, scale = 1): Scene {
     loads.push({ ...light, role: "later", client, from: settledAt, to: settledAt + 1_000, pace: calm });
   }
   const jitter = draw.chance(0.5) ? 0 : draw.between(0, 0.3);
-  const cluster = { roundTripMs, jitter, stores, capacity };
-  return { seed, theme, ...cluster, clients: [...clients, true], loads, disturbance, from, to, offered };
+  const noise = { jitter, variability: draw.chance(0.3) ? draw.between(0, 1) : 0 };
+  const hasRandomArrivals = draw.chance(0.3);
+  const changesEveryMs = draw.chance(0.3) ? draw.log(50, 2_000) : undefined;
+  return {
+    ...{ seed, theme, roundTripMs, ...noise, stores, capacity },
+    ...{ clients: [...clients, true], loads, hasRandomArrivals, from, to, offered },
+    disturbance: disturbance && { ...disturbance, changesEveryMs },
+  };
+}
+
+/** Returns the part of a disturbance's full size that applies at a time: 0 before and after it. */
+export function strengthAt({ seed, disturbance }: Scene, at: number): number {
+  if (disturbance === undefined || at < disturbance.from || at >= disturbance.to) return 0;
+  if (disturbance.changesEveryMs === undefined) return 1;
+  const period = Math.floor((at - disturbance.from) / disturbance.changesEveryMs);
+  return new SeededRandom(seed * 1_009 + period).next();
 }
 
 function drawOffered(draw: Draw, theme: Scene["theme"], timeoutsPerDuration: number): number {

@@ -23,22 +23,27 @@ export function describeComparison({ scene, on, off }: Comparison): string {
 }
 
 function describeScene(scene: Scene): string[] {
-  const { seed, theme, offered, roundTripMs, jitter, stores, disturbance } = scene;
+  const { seed, theme, offered, roundTripMs, jitter, variability, stores, disturbance } = scene;
   const capacities = stores.map((store) =>
     store === undefined
       ? "unlimited"
       : `${short(store.concurrency * 1_000 / store.serviceMs)}/s (${short(store.serviceMs)} ms each)`
   );
   const lines = [
-    `Seed ${seed}, ${theme}, at ${short(offered)} times the capacity`,
+    `Seed ${seed}, ${theme}, at ${short(offered)} times the capacity${
+      scene.hasRandomArrivals ? ", with random arrivals" : ""
+    }`,
     `Round trip: ${short(roundTripMs)} ms, with up to ${Math.round(jitter * 100)}% jitter`,
-    `Stores: ${capacities.join(", ")}`,
+    `Stores: ${capacities.join(", ")}, with ${Math.round(variability * 100)}% of that time random`,
     ...scene.loads.map((load) => describeLoad(scene, load)),
   ];
   if (disturbance === undefined) return lines;
-  const { kind, from, to, delayMs, slowdown } = disturbance;
+  const { kind, from, to, delayMs, slowdown, changesEveryMs } = disturbance;
   const size = kind === "slow store" ? `${short(slowdown)} times` : `${short(delayMs)} ms`;
-  const detail = kind.startsWith("slow") || kind === "latency step" ? ` (${size})` : "";
+  const range = changesEveryMs === undefined
+    ? size
+    : `up to ${size}, changing every ${short(changesEveryMs)} ms`;
+  const detail = kind.startsWith("slow") || kind === "latency step" ? ` (${range})` : "";
   return [...lines, `${seconds(from)} to ${seconds(to)}: ${kind}${detail}`];
 }
 
