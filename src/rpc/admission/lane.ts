@@ -49,7 +49,7 @@ export class Permit implements Sample {
     this.#lane = lane;
     this.command = command;
     this.work = operation.existingWork;
-    this.flow = estimator.flow(flowIndexOf(command, priority));
+    this.flow = estimator.flow(command, priority);
     this.sequence = estimator.onSent(this.flow, now);
     this.inFlightAtSend = estimator.inFlight;
     this.sentAt = now;
@@ -247,11 +247,6 @@ export class Lane implements Outlet<WaitingRequest> {
     // Had the waiting requests been sent, they would now be retried too, and find their regions' new leaders.
     if (kind !== undefined && isSilent && hasTimeLeft) this.queue.failAll(kind, "the store does not respond");
   }
-}
-
-/** TiKV queues reads, writes of data and other writes separately, and each of them by priority. */
-function flowIndexOf({ isWrite, cost }: Descriptor<unknown, unknown>, priority: number | undefined): number {
-  return (priority ?? 0) * 3 + (!isWrite ? 0 : cost.writesData ? 1 : 2);
 }
 
 function canWaitForLock({ quirks }: Descriptor<unknown, unknown>): boolean {

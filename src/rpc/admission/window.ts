@@ -2,7 +2,7 @@
 // Decides how many requests may be in flight to a store. `docs/contributing/admission.md` gives the transitions,
 // the invariants and the reason for each constant.
 
-import { type Estimator, NOISE, type Sample } from "./estimator.ts";
+import { type Estimator, MIN_OVERLOAD_REQUESTS, NOISE, type Sample } from "./estimator.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
@@ -62,7 +62,7 @@ export class Window {
    * @param timeLeftMs the time that the request's call has for this round trip
    */
   nextSendAt(waitingSince: number, timeLeftMs: number): number {
-    const { inFlight, lowestMs } = this.#estimator;
+    const { inFlight, lowestMs, latencyMs, usualRate, quietSince } = this.#estimator;
     if (this.state === "silent") return this.#sentAt + this.budgetMs / PROBES_PER_BUDGET;
     if (this.state !== "open") return inFlight < this.size ? -Infinity : Infinity;
     // A burst waits for the first responses, which costs a round trip. The longer that is, the more is risked.
@@ -73,7 +73,9 @@ export class Window {
     const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * DOUBLING_TIME;
     // A wait that ends before the first response can arrive protects nothing.
     if (waitMs < roundTripMs) return -Infinity;
-    return Math.max(waitingSince, this.#openedAt) + waitMs;
+    // A load that the store has been serving is no burst, although a latency step puts more of it in flight.
+    const steadyAt = quietSince - latencyMs + (inFlight + 1) / (usualRate * STEADY_MARGIN);
+    return Math.min(steadyAt, Math.max(waitingSince, this.#openedAt) + waitMs);
   }
 
   /** Like `nextSendAt()`, for a window that is full of requests that may be waiting for a lock. */
@@ -118,19 +120,25 @@ export class Window {
   }
 
   /** Records a request whose time ran out in flight, and returns whether the store has been silent since. */
-  onTimeout({ flow, sequence, sentAt }: Sample, now: number, mayHaveWaitedForLock: boolean): boolean {
+  onTimeout(sample: Sample, now: number, mayHaveWaitedForLock: boolean): boolean {
+    const { flow, sequence, sentAt } = sample;
     const { respondedAt, inFlight, latencyMs } = this.#estimator;
     if (sequence < flow.served) return false;
     const isSilent = respondedAt < sentAt && now - sentAt >= this.budgetMs / 2 && !mayHaveWaitedForLock;
+    this.#estimator.onTimeout(sample, now);
     if (inFlight < MIN_OVERLOAD_REQUESTS) return isSilent;
     const hasUsedBudget = now - sentAt >= this.budgetMs * (1 - NOISE);
     // A series of cuts that ended now would take a backlog of expired requests for the base.
     if (hasUsedBudget) this.#trial = this.#unconfirmed = undefined;
     // A client that joined a full queue has never measured a lower latency.
     const isQueueFull = hasUsedBudget && latencyMs > this.budgetMs * CUT;
+    // On a slow link, the calls with the least time to spare time out without any queue.
+    const isWidespread = this.state === "rising" || flow.timeoutRatio > MAX_TIMEOUT_RATIO;
     if (isSilent) this.#silence(sentAt, now);
     else if (this.state === "silent" || this.state === "limited") return false;
-    else if (this.#isStrained && (this.#mayHaveQueue || isQueueFull)) this.#limit(now, { isConfirmed: true });
+    else if (isWidespread && this.#isStrained && (this.#mayHaveQueue || isQueueFull)) {
+      this.#limit(now, { isConfirmed: true });
+    }
     return isSilent;
   }
 
@@ -276,6 +284,7 @@ const MIN_OPEN_SIZE = 32;
 /** Requests per millisecond. */
 const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
+const STEADY_MARGIN = 1.5;
 const DOUBLING_TIME = 0.04;
 const RISING_TARGET = 0.6;
 const TARGET = 0.2;
@@ -284,6 +293,6 @@ const CUT = 0.75;
 const SHARED_QUEUE = 2;
 const FAILED_CUTS = 2;
 const MAX_CUTS = 6;
-const MIN_OVERLOAD_REQUESTS = 8;
+const MAX_TIMEOUT_RATIO = 0.3;
 const PROBES_PER_BUDGET = 4;
 const QUIET_MS = 1_000;

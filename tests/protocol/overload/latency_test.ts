@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+// How admission control tells a store's queue from other latency, with the patterns of a real TiKV. In virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Client, ClientEvent } from "../../../mod.ts";
+import { ManualClock, MemoryNetwork, SeededRandom } from "../../../src/playground/mod.ts";
+import { countOutcomes, goodput, offerLoad, WORKLOADS } from "../../helpers/offered_load.ts";
+import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+
+const SLOW = { timeout: 300_000 };
+const WRITES_PER_SECOND = 200;
+
+/**
+ * Gives prewrites a queue that reads do not share, as TiKV's scheduler is, and returns a function that stalls it.
+ * Their responses are sent every `batchMs`.
+ */
+function queueWrites({ cluster, clock }: VirtualCluster, batchMs: number): (ms: number) => void {
+  let freeAt = 0;
+  cluster.faults.add({ method: "KvPrewrite" }, {
+    type: "delay",
+    get ms(): number {
+      freeAt = Math.max(freeAt, clock.now()) + 1_000 / WRITES_PER_SECOND;
+      return Math.ceil(freeAt / batchMs) * batchMs - clock.now();
+    },
+  });
+  return (ms) => freeAt = Math.max(freeAt, clock.now()) + ms;
+}
+
+function update(client: Client, index: number): Promise<unknown> {
+  return WORKLOADS["optimistic transactions"].run(client, index);
+}
+
+for (const batchMs of [1, 40, 150]) {
+  test(`writes in batches of ${batchMs} ms are limited although the reads stay fast`, SLOW, async () => {
+    await withVirtualCluster(async (fixture) => {
+      const client = await fixture.open({ timeoutMs: 2_000 });
+      await update(client, -1);
+      queueWrites(fixture, batchMs);
+      const records = await offerLoad(
+        fixture,
+        [[1.5 * WRITES_PER_SECOND, 12]],
+        (index) => update(client, index),
+      );
+      assert.ok(goodput(records, 6, 12) >= 0.8 * WRITES_PER_SECOND, `${goodput(records, 6, 12)}`);
+      assert.equal(countOutcomes(records)["undetermined"], undefined);
+    }, { stores: 1 });
+  });
+}
+
+test("a store on which every write times out recovers although the reads stay fast", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 2_000 });
+    await update(client, -1);
+    queueWrites(fixture, 1)(3_000);
+    const records = await offerLoad(
+      fixture,
+      [[1.5 * WRITES_PER_SECOND, 24]],
+      (index) => update(client, index),
+    );
+    assert.ok(goodput(records, 18, 24) >= 0.8 * WRITES_PER_SECOND, `${goodput(records, 18, 24)}`);
+  }, { stores: 1 });
+});
+
+for (const roundTripMs of [100, 125]) {
+  test(`a steady load does not wait when the round trip steps to ${roundTripMs} ms`, SLOW, async () => {
+    const clock = new ManualClock();
+    let latencyMs = 1;
+    const network = new MemoryNetwork({ clock, random: new SeededRandom(1) }, { latencyMs: () => latencyMs });
+    await withVirtualCluster(async (fixture) => {
+      const events: ClientEvent[] = [];
+      const observe = (event: ClientEvent): void => void (event.type === "admission" && events.push(event));
+      const client = await fixture.open({ timeoutMs: 800, observe });
+      await update(client, -1);
+      clock.timer(1_000, () => latencyMs = roundTripMs / 2);
+      const records = await offerLoad(fixture, [[600, 3]], (index) => update(client, index));
+      assert.deepEqual(countOutcomes(records), { ok: records.length });
+      assert.deepEqual(events, []);
+    }, { stores: 1, clock, network });
+  });
+}
