@@ -92,6 +92,7 @@ export function beginTransaction<T>(
 function createSession(host: TransactionHost, { details }: TxnSettings, operation: Operation): TxnSession {
   // The deadline of `begin()` does not apply to the transaction.
   const work = operation.work = new Work(operation.name === "begin" ? NO_DEADLINE : operation.deadline);
+  work.idleSince = operation.deadline.clock.now();
   // The time spent in the transaction's calls also counts toward the enclosing operation.
   const session = { ...host.session, times: operation.times, work };
   return details === undefined ? session : instrumentSession(session, details);

@@ -19,9 +19,11 @@ export class Work {
   isStarted = false;
   /** Whether it has requested pessimistic locks, so that others may be waiting for its commit. */
   hasLocks = false;
-  /** How often a transaction has sent requests after waiting for earlier ones, and when it last did. */
+  /** How often a transaction has sent requests after waiting for earlier ones. */
   roundTrips = 0;
-  sentAt: number = -Infinity;
+  /** When a transaction began or was last served, until its next request, and the sum of those periods. */
+  idleSince: number | undefined;
+  elsewhereMs = 0;
   /** While it holds a reservation, its requests are sent without waiting. */
   reservations = 0;
   /** The writes that were sent and then cancelled or timed out, and whose responses have not arrived. */

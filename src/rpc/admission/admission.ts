@@ -25,8 +25,8 @@ export class Admission {
     this.#deps = {
       ...deps,
       onTransaction: () => this.starts.onAdmitted(),
-      waitingStarts: ({ labels }) =>
-        labels.lane === "writes" ? this.starts.queue.length / this.#stores.size : 0,
+      starts: this.starts.queue,
+      shareOfStarts: ({ labels }) => labels.lane === "writes" ? 1 / this.#stores.size : 0,
     };
   }
 

@@ -1,245 +1,138 @@
 // SPDX-License-Identifier: Apache-2.0
-// Measures the queue in front of a new request: how many requests it holds, how fast it drains, and whether it
-// grows. See `docs/contributing/admission.md`.
+// Measures the queue in front of a new request: how many requests it holds, how long it takes, and how fast it
+// drains. See `docs/contributing/admission.md`.
 
 import type { Descriptor } from "../commands/descriptor.ts";
+import { Flow, type Sample } from "./flow.ts";
 
-/**
- * Requests that a store serves roughly in order. A request that a later one has overtaken waits for something
- * other than the queue, such as a lock or a slow region, so it no longer counts.
- */
-export class Flow {
-  /** Whether the store responds in batches, as it does to writes that share a Raft log entry or a disk sync. */
-  readonly isBatched: boolean;
-  /** The sequence number of the latest request. */
-  sent = 0;
-  /** The highest sequence number that was served. */
-  served = 0;
-  /** The requests without a response, error or timeout. */
-  pending = 0;
-  /** The lowest latency in the current interval, and when that request was sent. */
-  lowestMs: number = Infinity;
-  lowestSentAt = 0;
-  /** The lowest latency in the latest interval that had one. */
-  latencyMs = 0;
-  /** When a request was last served, or the flow last stopped being empty. */
-  movedAt = 0;
-  /** The requests served in the current interval. */
-  responses = 0;
-  /** The share of the requests that have timed out, over about one round trip. */
-  timeoutRatio = 0;
-
-  constructor({ isBatched }: { readonly isBatched: boolean }) {
-    this.isBatched = isBatched;
-  }
-
-  /** Whether `latencyMs` still holds, although the current interval has no response. */
-  isBetweenBatches(now: number): boolean {
-    return this.isBatched && now - this.lowestSentAt < 2 * this.latencyMs;
-  }
-
-  get inFlight(): number {
-    return Math.min(this.pending, this.sent - this.served);
-  }
-}
-
-/** A request that was sent. */
-export interface Sample {
-  readonly flow: Flow;
-  readonly sequence: number;
-  readonly sentAt: number;
-  /** The requests in flight when it was sent, including itself. */
-  readonly inFlightAtSend: number;
-}
-
-/** The estimates are updated once per interval, which is about a quarter of a round trip. */
+/** The estimates are updated once per interval. Each flow counts in proportion to its requests in flight. */
 export class Estimator {
-  /** The requests in flight that have not been overtaken. */
   inFlight = 0;
-  /** The lowest latency of the slowest flow, and when that request was sent. */
+  /** The means of the requests that were last served; see `Sample`. */
   latencyMs = 0;
+  load = 0;
   sentAt = 0;
-  /** The latency to expect in the flows that had no response in the latest interval. It may be a lock wait. */
-  pendingMs = 0;
-  /** The lowest that `latencyMs` has ever been, and what it was before it began to rise. */
-  lowestMs: number = Infinity;
-  restingMs = 0;
-  /** Responses per millisecond. */
+  /** Responses per millisecond, by Little's law. It is too low for a round trip after a latency step. */
   rate = 0;
   /** The median of the recent intervals' responses per millisecond. A latency step does not change it. */
   usualRate = 0;
   intervalMs = 0;
-  /** When the store last responded. */
+  /** The share of the recent requests whose calls then ran out of time. */
+  wasteRatio = 0;
+  /** When the store last responded, even with an error, and when it last served a request from its longest queue. */
   respondedAt: number = -Infinity;
-  /** Since when requests have been in flight without a response. */
-  quietSince = 0;
-  readonly #flows: Flow[] = [];
-  #startedAt = 0;
-  /** The result of `#countResponses()` in the previous interval. */
-  #servedBefore = 0;
-  /** The slowest request that was recently served in order. */
-  readonly #peak = { latencyMs: 0, inFlight: 1, at: -Infinity };
+  servedAt: number = -Infinity;
+  /** By priority and kind, with holes. */
+  readonly #flows: (Flow | undefined)[] = [];
+  #startedAt = -Infinity;
+  /** The slowest recent request. */
+  readonly #peak = { latencyMs: 0, load: 1, at: -Infinity };
   /** The responses per millisecond of the latest intervals, oldest first. */
-  readonly #rates: number[] = [];
-  #rises = 0;
-  #intervalsAtLowest = 0;
+  readonly #rates: number[] = Array(INTERVALS_PER_ROUND_TRIP).fill(0);
 
-  /** A longer route or a pause raises the latency once. A growing queue raises it again and again. */
-  get isRising(): boolean {
-    return this.#rises >= RISES;
+  /** The higher of the two estimates, because a client that is unsure admits. */
+  get drainRate(): number {
+    return Math.max(this.rate, this.usualRate);
   }
 
-  /**
-   * The latency without any queue, or 0 if it is not known. The lowest latency may include the queue of other
-   * clients, but it would then not have recurred for long.
-   */
-  get floorMs(): number {
-    return this.#intervalsAtLowest >= SETTLED_INTERVALS ? this.lowestMs : 0;
+  /** The latency of a new request, if the requests in flight are all in the store's queue. */
+  get expectedMs(): number {
+    return (this.inFlight + 1) / this.drainRate;
   }
 
-  /**
-   * The latency that a new request may have. A real store's varies widely, so this follows the slowest recent
-   * request, and falls as the queue drains.
-   */
+  /** The latency of the slowest recent request, scaled down as the queue drains. */
   get highestMs(): number {
-    return this.#peak.latencyMs * Math.min(1, (this.inFlight + 1) / this.#peak.inFlight);
+    return this.#peak.latencyMs * Math.min(1, (this.inFlight + 1) / this.#peak.load);
   }
 
-  /** TiKV queues reads, writes of data and other writes separately, and each of them by priority. */
+  /** TiKV queues reads apart from writes, and by priority. Writes of data wait for Raft, and most locks do not. */
   flow({ isWrite, cost: { writesData } }: Descriptor<unknown, unknown>, priority = 0): Flow {
-    return this.#flows[priority * 3 + (writesData ? 1 : isWrite ? 2 : 0)] ??= new Flow({
-      isBatched: writesData,
-    });
+    const flow = this.#flows[priority * 3 + (writesData ? 1 : isWrite ? 2 : 0)] ??= new Flow();
+    if (writesData) flow.lockFlow ??= this.#flows[priority * 3 + 2];
+    return flow;
   }
 
   /** Counts a request, and returns its sequence number. */
-  onSent(flow: Flow, now: number): number {
-    if (flow.inFlight === 0) flow.movedAt = now;
-    if (this.inFlight++ === 0) this.quietSince = now;
-    flow.pending++;
-    return ++flow.sent;
+  onSent(flow: Flow): number {
+    this.inFlight++;
+    return flow.onSent();
   }
 
-  /** Records any response, even an error of the store. */
-  onResponse(now: number): void {
-    this.respondedAt = this.quietSince = now;
+  /** Ends a request that is not a straggler. */
+  onEnded(sample: Sample): void {
+    this.inFlight--;
+    sample.flow.onEnded(sample);
   }
 
-  /** Records a request that timed out before it was overtaken. */
+  /** Reads can stay fast while every write times out, and would otherwise be all that is measured. */
   onTimeout({ flow, sentAt }: Sample, now: number): void {
-    flow.timeoutRatio += (1 - flow.timeoutRatio) / (flow.inFlight + MIN_OVERLOAD_REQUESTS);
-    // Reads can stay fast while every write times out, and would then be all that is measured.
-    if (flow.isBatched && now - sentAt > flow.latencyMs * (1 - NOISE)) {
-      flow.latencyMs = Math.max(flow.latencyMs, now - sentAt);
-      flow.lowestSentAt = now - flow.latencyMs;
-    }
+    flow.latencyMs = Math.max(flow.latencyMs, now - sentAt);
   }
 
-  /** Ends a request whose latency says nothing about the queue. */
-  onUnserved({ flow }: Sample): void {
-    this.#end(flow, 0);
+  /** Records the end of a request, with the round trips that its call has wasted: 0 if it was served. */
+  countWaste(roundTrips: number): void {
+    this.wasteRatio += (roundTrips - this.wasteRatio) / (this.inFlight + MIN_WASTE_SAMPLES);
   }
 
-  /** Ends a request that was served. Returns whether that completed an interval. */
-  onServed({ flow, sequence, sentAt, inFlightAtSend }: Sample, now: number): boolean {
-    this.#end(flow, sequence);
-    flow.responses++;
-    flow.timeoutRatio -= flow.timeoutRatio / (flow.inFlight + MIN_OVERLOAD_REQUESTS);
-    if (sequence < flow.served) return false;
-    flow.movedAt = now;
+  /** Measures a request after `onEnded()`. Returns whether that completed an interval. */
+  onServed(sample: Sample, now: number): boolean {
+    const latencyMs = Math.max(now - sample.sentAt, MIN_LATENCY_MS);
+    const { flow } = sample;
+    flow.onServed(sample, latencyMs);
+    const usualMs = Math.max(latencyMs, flow.typicalMs);
+    this.inFlight -= flow.dropStragglers(usualMs, now) + (flow.lockFlow?.dropStragglers(usualMs, now) ?? 0);
+    if (latencyMs * OWN_QUEUE > this.latencyMs) this.servedAt = now;
+    this.countWaste(0);
     const peak = this.#peak;
-    if (now - sentAt >= peak.latencyMs || now - peak.at > PEAK_MS) {
-      peak.latencyMs = now - sentAt;
-      peak.inFlight = inFlightAtSend;
+    if (latencyMs >= peak.latencyMs || now - peak.at > PEAK_MS) {
+      peak.latencyMs = latencyMs;
+      peak.load = sample.load;
       peak.at = now;
-    }
-    if (now - sentAt <= flow.lowestMs) {
-      flow.lowestMs = now - sentAt;
-      flow.lowestSentAt = sentAt;
     }
     if (now - this.#startedAt < Math.max(this.latencyMs / INTERVALS_PER_ROUND_TRIP, MIN_INTERVAL_MS)) {
       return false;
     }
-    this.#endInterval(inFlightAtSend, now);
+    this.intervalMs = now - this.#startedAt;
+    this.#startedAt = now;
+    this.#measureMeans();
+    this.#measureUsualRate();
     return true;
   }
 
-  #end(flow: Flow, servedSequence: number): void {
-    this.inFlight -= flow.inFlight;
-    flow.pending--;
-    flow.served = Math.max(flow.served, servedSequence);
-    this.inFlight += flow.inFlight;
+  #measureMeans(): void {
+    let [weight, latencyMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0];
+    for (const flow of this.#flows) {
+      flow?.measure();
+      if (flow === undefined || flow.load === 0) continue;
+      weight += flow.peak;
+      latencyMs += flow.peak * flow.latencyMs;
+      load += flow.peak * flow.load;
+      sentAt += flow.peak * flow.sentAt;
+      serviceMs += flow.peak * flow.latencyMs / flow.load;
+    }
+    this.latencyMs = latencyMs / weight;
+    this.load = load / weight;
+    this.sentAt = sentAt / weight;
+    this.rate = weight / serviceMs;
   }
 
-  #endInterval(inFlightAtSend: number, now: number): void {
-    const { latencyMs: latencyBeforeMs, intervalMs: intervalBeforeMs } = this;
-    this.intervalMs = now - this.#startedAt;
-    this.#startedAt = now;
-    this.#measureLatency(now);
-    if (this.latencyMs < this.lowestMs * (1 - NOISE)) this.#intervalsAtLowest = 0;
-    this.lowestMs = Math.min(this.lowestMs, this.latencyMs);
-    if (this.latencyMs < this.lowestMs * (1 + NOISE)) this.#intervalsAtLowest++;
-    if (this.intervalMs > intervalBeforeMs * PAUSE_RATIO) this.#rises = 0;
-    this.#rises = this.latencyMs - latencyBeforeMs > this.intervalMs * MIN_SLOPE ? this.#rises + 1 : 0;
-    if (this.#rises <= 1) this.restingMs = this.latencyMs;
-    const served = this.#countResponses();
-    if (this.#rates.push(served / this.intervalMs) > HISTORY) this.#rates.shift();
+  /** The responses of a faster flow count less, as its requests do in `inFlight`. */
+  #measureUsualRate(): void {
+    let responses = 0;
+    for (const flow of this.#flows) {
+      if (flow === undefined) continue;
+      responses += flow.served * Math.min(1, flow.latencyMs / this.latencyMs);
+      flow.startInterval();
+    }
+    this.#rates.shift();
+    this.#rates.push(responses / this.intervalMs);
     this.usualRate = this.#rates.toSorted((a, b) => a - b)[this.#rates.length >> 1] ?? 0;
-    // Little's law. It underestimates the rate of a queue that has just formed, which is measured directly.
-    this.rate = inFlightAtSend / this.latencyMs;
-    if (this.isRising) {
-      this.rate = Math.max(this.rate, (served + this.#servedBefore) / (this.intervalMs + intervalBeforeMs));
-    }
-    this.#servedBefore = served;
-  }
-
-  #measureLatency(now: number): void {
-    this.latencyMs = MIN_LATENCY_MS;
-    this.sentAt = now;
-    this.pendingMs = 0;
-    const adopt = (flow: Flow): void => {
-      this.latencyMs = flow.latencyMs;
-      this.sentAt = flow.lowestSentAt;
-    };
-    const quiet = this.#flows.filter((flow) => flow.lowestMs === Infinity && flow.inFlight > 0);
-    this.#flows.forEach((flow) => {
-      if (flow.lowestMs === Infinity) return;
-      flow.latencyMs = flow.lowestMs;
-      flow.lowestMs = Infinity;
-      if (flow.latencyMs > this.latencyMs) adopt(flow);
-    });
-    for (const flow of quiet) {
-      this.pendingMs = Math.max(this.pendingMs, flow.latencyMs, now - flow.movedAt);
-      // Fast reads do not show that the writes' own queue has gone.
-      if (flow.isBetweenBatches(now) && flow.latencyMs > this.latencyMs * OWN_QUEUE) adopt(flow);
-    }
-  }
-
-  /** Counts the interval's responses. Those of a much faster flow count less, as they do in `inFlight`. */
-  #countResponses(): number {
-    let count = 0;
-    this.#flows.forEach((flow) => {
-      count += flow.responses *
-        Math.min(1, OWN_QUEUE * Math.max(flow.latencyMs, MIN_LATENCY_MS) / this.latencyMs);
-      flow.responses = 0;
-    });
-    return count;
   }
 }
 
-const INTERVALS_PER_ROUND_TRIP = 4;
+const INTERVALS_PER_ROUND_TRIP = 5;
 const MIN_INTERVAL_MS = 5;
-/** An emulated store responds in no time. */
 const MIN_LATENCY_MS = 0.1;
-/** Latencies that differ by less than this fraction are equal. */
-export const NOISE = 0.1;
-/** A flow that is this many times slower than another does not share its queue. */
 const OWN_QUEUE = 2;
-const HISTORY = 2 * INTERVALS_PER_ROUND_TRIP + 1;
-const SETTLED_INTERVALS = 6;
 const PEAK_MS = 2_000;
-const RISES = 3;
-const MIN_SLOPE = 0.02;
-const PAUSE_RATIO = 8;
-/** Fewer requests cannot overload a store. */
-export const MIN_OVERLOAD_REQUESTS = 8;
+const MIN_WASTE_SAMPLES = 16;

@@ -8,15 +8,19 @@ import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
-import { Estimator, type Flow, type Sample } from "./estimator.ts";
+import { NOISE } from "./base_latency.ts";
+import { Estimator } from "./estimator.ts";
+import type { Flow, Sample } from "./flow.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
+import { TransactionProfile } from "./transaction_profile.ts";
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
   /** Called when a transaction sends its first request. */
   readonly onTransaction: () => void;
-  /** The lane's share of the transactions that wait to start. */
-  readonly waitingStarts: (lane: Lane) => number;
+  /** The transactions that wait to start, and the share of them that a lane can expect. */
+  readonly starts: Pick<AdmissionQueue<Waiter>, "length" | "demand">;
+  readonly shareOfStarts: (lane: Lane) => number;
 }
 
 export interface AdmissionRequest {
@@ -36,7 +40,9 @@ export class Permit implements Sample {
   readonly work: Work | undefined;
   readonly flow: Flow;
   readonly sequence: number;
-  readonly inFlightAtSend: number;
+  readonly load: number;
+  readonly flowLoad: number;
+  readonly servedBefore: number;
   readonly sentAt: number;
   /** When its call times out. */
   readonly expiresAt: number;
@@ -50,10 +56,12 @@ export class Permit implements Sample {
     this.command = command;
     this.work = operation.existingWork;
     this.flow = estimator.flow(command, priority);
-    this.sequence = estimator.onSent(this.flow, now);
-    this.inFlightAtSend = estimator.inFlight;
+    this.sequence = estimator.onSent(this.flow);
+    this.load = estimator.inFlight;
+    this.flowLoad = this.flow.inFlight;
+    this.servedBefore = this.flow.totalServed;
     this.sentAt = now;
-    this.expiresAt = Math.min(operation.deadline.at, this.work?.deadline?.at ?? Infinity);
+    this.expiresAt = expiryOf(operation);
   }
 
   /** Frees the place, and learns from the response or error. Idempotent. */
@@ -90,17 +98,17 @@ class WaitingRequest extends Waiter {
 export class Lane implements Outlet<WaitingRequest> {
   readonly labels: Pick<EventOf<"admission">, "address" | "lane">;
   readonly estimator: Estimator = new Estimator();
-  readonly window: Window = new Window(this.estimator);
+  readonly window: Window;
   readonly queue: AdmissionQueue<WaitingRequest>;
   readonly #deps: LaneDeps;
-  /** The round trips that most transactions need at most. */
-  #roundTrips = 1;
+  readonly #transactions = new TransactionProfile();
   /** The pending requests that can wait for a lock in the store. */
   #lockRequests = 0;
 
   constructor(labels: Lane["labels"], deps: LaneDeps) {
     this.labels = labels;
     this.#deps = deps;
+    this.window = new Window(this.estimator, deps.clock);
     this.queue = new AdmissionQueue<WaitingRequest>(this, deps);
   }
 
@@ -115,19 +123,23 @@ export class Lane implements Outlet<WaitingRequest> {
 
   /** The time that a transaction should have left when it sends its first request. */
   get transactionMs(): number {
-    return this.window.state === "limited" ? this.estimator.highestMs * this.#roundTrips * WRITE_MARGIN : 0;
+    const { roundTrips, elsewhereMs } = this.#transactions;
+    // About half of the time elsewhere precedes the first request.
+    return this.window.state === "limited" ? this.#writeMs * roundTrips + elsewhereMs / 2 : 0;
   }
 
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
-    const { window, window: { state }, queue } = this;
-    const { command, operation, attemptTimeoutMs, priority } = request;
-    const timeoutMs = this.#timeoutPerRoundTripMs(request);
+    const { window, queue } = this;
+    const { command, operation, operation: { existingWork: work }, attemptTimeoutMs, priority } = request;
+    if (work !== undefined) this.#transactions.onRequest(work, command, now);
+    const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
     const share = rankOf(priority) === RANKS.high ? HIGH_SHARE : command.isWrite ? WRITE_SHARE : 1;
     window.onRequest(Math.min(timeoutMs, attemptTimeoutMs) * share, queue.length, now);
-    if (state !== window.state && state !== "rising" && window.state === "open") queue.report(now);
-    const hasRoom = queue.length === 0 && window.nextSendAt(now, timeoutMs) <= now;
-    return hasRoom || (operation.existingWork?.reservations ?? 0) > 0 ? this.#admit(request, now) : undefined;
+    if (queue.hasReportedWindow && window.state === "open") queue.report(now);
+    const isLate = command.cost.writesData && now + this.#writeMs > expiryOf(operation);
+    const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(now, timeoutMs) <= now;
+    return hasRoom || (work?.reservations ?? 0) > 0 ? this.#admit(request, now) : undefined;
   }
 
   /** Resolves to a permit, or to the error of a request that was not sent. */
@@ -142,7 +154,8 @@ export class Lane implements Outlet<WaitingRequest> {
       if (!work.isStarted) work.addWaiting(waiter);
       this.queue.add(waiter, now, (error) => {
         timer?.cancel();
-        this.window.onWaited(this.#deps.clock.now(), { isRejected: error?.kind === "overloaded" });
+        this.window.onWaited(this.#deps.clock.now());
+        if (error?.kind === "overloaded" && waiter.isStarted) this.estimator.countWaste(work.roundTrips || 1);
         resolve(error ?? waiter.permit as Permit);
       });
     });
@@ -151,18 +164,12 @@ export class Lane implements Outlet<WaitingRequest> {
   settle(permit: Permit, isError: boolean, outcome: unknown): void {
     const now = this.#deps.clock.now();
     if (canWaitForLock(permit.command)) this.#lockRequests--;
-    if (isError) this.#onError(permit, outcome, now);
-    else {
-      this.estimator.onResponse(now);
-      this.window.onResponse(permit, now);
-    }
-    if (isError || !isServed(permit.command, outcome)) {
-      this.estimator.onUnserved(permit);
-      // A retry is not another of the round trips that the transaction needs.
-      if (permit.work !== undefined) permit.work.sentAt = Infinity;
-    } else if (this.estimator.onServed(permit, now)) {
-      this.window.onInterval(permit, this.queue.length + this.#deps.waitingStarts(this), now);
-    }
+    if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
+    if (!isError) {
+      this.estimator.respondedAt = now;
+      this.window.onResponse(now);
+      if (isServed(permit.command, outcome)) this.#onServed(permit, now);
+    } else if (permit.isInChannel) this.#onError(permit, outcome, now);
     if (this.queue.length > 0) this.queue.dispatch(now);
   }
 
@@ -172,7 +179,10 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   nextPassAt({ request, queuedAt, expiresAt }: WaitingRequest, waitingSince: number): number {
-    const timeLeftMs = Math.min(this.#timeoutPerRoundTripMs(request), expiresAt - queuedAt);
+    const timeLeftMs = Math.min(
+      this.#transactions.timeoutPerRoundTripMs(request.operation),
+      expiresAt - queuedAt,
+    );
     const at = this.window.nextSendAt(waitingSince, timeLeftMs);
     // The holder of the lock may be in the queue.
     const mayBeBlocked = at === Infinity && 2 * this.#lockRequests > this.estimator.inFlight;
@@ -180,19 +190,25 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   drainMs(count: number): number {
-    return this.window.state === "limited"
-      ? (count + this.#deps.waitingStarts(this)) * this.#roundTrips / this.estimator.rate
-      : 0;
+    if (this.window.state !== "limited") return 0;
+    const calls = count + this.#deps.starts.length * this.#deps.shareOfStarts(this);
+    return calls * this.#transactions.roundTrips / this.estimator.drainRate;
   }
 
-  neededMs({ request: { command, operation }, isStarted, startedAt, expiresAt }: WaitingRequest): number {
-    if (this.window.state !== "limited") return 0;
-    const { highestMs, latencyMs, inFlight, rate } = this.estimator;
-    if (command.isWrite && Math.min(highestMs, latencyMs) > expiresAt - startedAt) return Infinity;
+  neededMs(
+    { request: { command, operation }, rank, isStarted, startedAt, expiresAt }: WaitingRequest,
+  ): number {
+    const { state, base } = this.window;
+    const { highestMs, latencyMs, expectedMs } = this.estimator;
+    // With nothing in flight, no response could correct the estimates.
+    if (this.estimator.inFlight === 0) return 0;
+    if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
+    if (state !== "limited") {
+      return command.cost.writesData ? this.#writeMs : state === "queued" ? expectedMs : 0;
+    }
+    if (command.cost.writesData && Math.min(highestMs, latencyMs) > expiresAt - startedAt) return Infinity;
     if (operation.work.isTransaction && !isStarted) return this.transactionMs;
-    if (!command.isWrite) return highestMs;
-    // `highestMs` falls as this client's requests drain, even if other clients refill the store's queue.
-    return Math.max(highestMs, Math.min(latencyMs, (inFlight + 1) / rate)) * WRITE_MARGIN;
+    return command.isWrite ? this.#writeMs : Math.max(highestMs, base.ms);
   }
 
   pass(waiter: WaitingRequest, now: number): void {
@@ -213,20 +229,20 @@ export class Lane implements Outlet<WaitingRequest> {
     return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
   }
 
-  #timeoutPerRoundTripMs({ operation: { deadline, existingWork: work } }: AdmissionRequest): number {
-    const timeoutMs = deadline.at - deadline.startedAt;
-    if (work?.deadline === undefined) return timeoutMs;
-    return Math.min(timeoutMs, (work.deadline.at - work.deadline.startedAt) / this.#roundTrips);
+  /** The time that a write should have left, because it would be undetermined if it timed out. */
+  get #writeMs(): number {
+    const { state, base } = this.window;
+    if (state === "open") return 0;
+    const { expectedMs, latencyMs, highestMs, inFlight, rate } = this.estimator;
+    // The other estimates fall as this client's requests drain, even if other clients refill the store's queue.
+    const sharedMs = Math.min(latencyMs, (inFlight + 1) / rate);
+    if (state === "silent") return sharedMs;
+    if (state === "queued") return Math.max(expectedMs, sharedMs) * NOISE;
+    return base.ms + (Math.max(expectedMs, sharedMs, highestMs, base.ms) - base.ms) * WRITE_MARGIN;
   }
 
   #admit(request: AdmissionRequest, now: number): Permit {
     const work = request.operation.existingWork;
-    // Requests that are sent together are one round trip.
-    if (work?.deadline !== undefined && (work.roundTrips === 0 || this.estimator.respondedAt > work.sentAt)) {
-      const excess = ++work.roundTrips - this.#roundTrips;
-      this.#roundTrips += excess * (excess > 0 ? ROUND_TRIPS_RISE : ROUND_TRIPS_DECAY);
-    }
-    if (work !== undefined) work.sentAt = now;
     if (canWaitForLock(request.command)) {
       this.#lockRequests++;
       if (work !== undefined) work.hasLocks = true;
@@ -237,16 +253,44 @@ export class Lane implements Outlet<WaitingRequest> {
     return new Permit(this, request, now);
   }
 
+  #onServed(permit: Permit, now: number): void {
+    const { estimator, window, queue } = this;
+    if (permit.work?.isTransaction === true) permit.work.idleSince = now;
+    if (permit.flow.isStraggler(permit)) return;
+    if (estimator.onServed(permit, now)) {
+      const demand = queue.demand(now) + this.#deps.starts.demand(now) * this.#deps.shareOfStarts(this);
+      window.onInterval({ demand, isShedding: this.isShedding || queue.hasRejected(now) }, now);
+    }
+    window.onServed(permit, now);
+  }
+
   #onError(permit: Permit, error: unknown, now: number): void {
     const kind = TikvError.is(error) ? error.kind : undefined;
     const hasTimeLeft = now < permit.expiresAt;
     // A transaction that times out aborts its reads.
     const isSilent = kind === "timeout" || !hasTimeLeft
-      ? this.window.onTimeout(permit, now, canWaitForLock(permit.command))
+      ? this.#onTimeout(permit, now)
       : kind === "connection" && this.estimator.respondedAt < permit.sentAt;
     // Had the waiting requests been sent, they would now be retried too, and find their regions' new leaders.
     if (kind !== undefined && isSilent && hasTimeLeft) this.queue.failAll(kind, "the store does not respond");
   }
+
+  /** Returns whether the store has been silent since the request was sent. */
+  #onTimeout(permit: Permit, now: number): boolean {
+    const { window, estimator: { respondedAt } } = this;
+    const { flow, command, work, sentAt } = permit;
+    if (flow.isStraggler(permit)) return false;
+    const isSilent = respondedAt < sentAt && now - sentAt >= window.budgetMs / 2 && !canWaitForLock(command);
+    if (isSilent) window.onSilence(permit, now);
+    // The responses that were under way when a store froze do not show that it is serving.
+    else if (respondedAt >= (sentAt + now) / 2) window.onTimeout(permit, work?.roundTrips || 1, now);
+    return isSilent;
+  }
+}
+
+/** When a call, or its transaction, times out. */
+function expiryOf({ deadline, existingWork: work }: Operation): number {
+  return Math.min(deadline.at, work?.deadline?.at ?? Infinity);
 }
 
 function canWaitForLock({ quirks }: Descriptor<unknown, unknown>): boolean {
@@ -265,8 +309,5 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
 /** The part of its time that a write, or a request of high priority, allows the store's queue to take. */
 const WRITE_SHARE = 0.9;
 const HIGH_SHARE = 0.5;
-/** A write is sent only with this many times the expected latency left. */
+/** A write is sent only with this many times the expected queueing delay left. */
 const WRITE_MARGIN = 1.5;
-/** The weights of a transaction with more, or fewer, round trips than the estimate. */
-const ROUND_TRIPS_RISE = 1 / 4;
-const ROUND_TRIPS_DECAY = 1 / 256;

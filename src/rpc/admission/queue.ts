@@ -123,6 +123,8 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   length = 0;
   /** Whether some waiters cannot be served in time. */
   isShedding = false;
+  /** Whether the last `admission` event had a window. */
+  hasReportedWindow = false;
   readonly #deps: QueueDeps;
   readonly #outlet: Outlet<W>;
   readonly #ranks = Object.values(RANKS).map(() => new Rank<W>());
@@ -131,8 +133,8 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** Since when the queue has not been empty, and the latest deadline since then. */
   #waitingSince = 0;
   #lastExpiresAt = 0;
-  /** A rejection keeps the queue shedding for half of that call's timeout, so that the order does not keep changing. */
-  #sheddingUntil = -Infinity;
+  /** The number of rejections at the time of the last one, and the time constant with which that decays. */
+  readonly #rejections = { count: 0, at: -Infinity, memoryMs: 1 };
   #isDispatching = false;
   /** The longest wait of a waiter that passed, and the rejections, since the last `admission` event. */
   #queueMs = 0;
@@ -171,7 +173,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     if (this.#isDispatching) return;
     this.#isDispatching = true;
     let wakeAt = this.#rejectLate(now);
-    this.isShedding = now < this.#sheddingUntil ||
+    this.isShedding = this.hasRejected(now) ||
       now + this.#outlet.drainMs(this.length) > this.#lastExpiresAt;
     for (let waiter = this.#next(); waiter !== undefined; waiter = this.#next()) {
       const passAt = this.#outlet.nextPassAt(waiter, this.#waitingSince);
@@ -185,6 +187,17 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.#isDispatching = false;
     if (this.length > 0) this.#timer.arm(Math.max(wakeAt, now + 1));
     this.#settle(now);
+  }
+
+  /** The waiters, and the rejected calls that would still be waiting if they had been sent. */
+  demand(now: number): number {
+    const { count, at, memoryMs } = this.#rejections;
+    return this.length + count * Math.exp((at - now) / memoryMs);
+  }
+
+  /** Whether a waiter was rejected recently. That keeps the queue shedding, so that its order is stable. */
+  hasRejected(now: number): boolean {
+    return now - this.#rejections.at < 2 * this.#rejections.memoryMs;
   }
 
   /** Rejects the waiter that would be served last, unless all belong to started work. */
@@ -229,6 +242,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
       queueMs: this.#queueMs,
       rejected: this.#rejected,
     });
+    this.hasReportedWindow = windowSize !== undefined;
     this.#reportedAt = now;
     this.#reportedLength = this.length;
     this.#queueMs = this.#rejected = 0;
@@ -275,7 +289,10 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
 
   #reject(waiter: W, now: number, reason?: string): void {
     this.#rejected++;
-    this.#sheddingUntil = Math.max(this.#sheddingUntil, now + (waiter.expiresAt - waiter.startedAt) / 2);
+    const rejections = this.#rejections;
+    rejections.count = this.demand(now) - this.length + 1;
+    rejections.at = now;
+    rejections.memoryMs = Math.min(Math.max(waiter.expiresAt - waiter.startedAt, 1) / 4, MAX_MEMORY_MS);
     this.isShedding = true;
     this.#remove(waiter);
     const error = this.#outlet.error(waiter, "overloaded", reason);
@@ -294,7 +311,6 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   #settle(now: number): void {
     if (this.length === 0) {
       this.#timer.stop();
-      this.#sheddingUntil = -Infinity;
       this.#deps.calls.queues.delete(this);
     }
     // A report of waiters is followed by one without them.
@@ -304,4 +320,5 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
 }
 
 const TIMER_MARGIN_MS = 5;
+const MAX_MEMORY_MS = 1_250;
 const REPORT_INTERVAL_MS = 100;

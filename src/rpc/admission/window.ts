@@ -1,59 +1,61 @@
 // SPDX-License-Identifier: Apache-2.0
-// Decides how many requests may be in flight to a store. `docs/contributing/admission.md` gives the transitions,
-// the invariants and the reason for each constant.
+// Decides how many requests may be in flight to a store. The state and the size are computed anew from each
+// interval's estimates. `docs/contributing/admission.md` gives the invariants and the reason for each constant.
 
-import { type Estimator, MIN_OVERLOAD_REQUESTS, NOISE, type Sample } from "./estimator.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import { BaseLatency, NOISE } from "./base_latency.ts";
+import type { Estimator } from "./estimator.ts";
+import type { Sample } from "./flow.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
- * - `rising`: the store's queue has grown. It may grow further, but stays below the budget.
+ * - `queued`: the store has a queue. It may grow, but stays below the budget.
  * - `limited`: the demand does not fit into the budget. The store's queue is kept near the target.
- * - `silent`: requests time out and none is answered. Only probes are sent.
+ * - `silent`: requests time out and there are no responses. Only probes are sent.
  */
-export type WindowState = "open" | "rising" | "limited" | "silent";
+export type WindowState = "open" | "queued" | "limited" | "silent";
 
-/** A series of cuts of the window, which tests whether the latency is this client's own queue. */
-interface Trial {
-  /** The window and the rate before the first cut. */
-  readonly size: number;
-  readonly rate: number;
-  /** The latency before the last cut, and how many cuts in a row have not changed it. */
-  latencyMs: number;
-  failures: number;
-  cuts: number;
+/** The requests that the window has kept from the store. */
+export interface Backlog {
+  /** Those that wait, and those that were rejected recently. */
+  readonly demand: number;
+  readonly isShedding: boolean;
 }
 
 export class Window {
-  state: WindowState = "open";
   /** The shortest time that a recent request could spend on one round trip. */
-  budgetMs: number = Infinity;
-  /** In `open`, the size that responses have proven harmless. In `rising` and `limited`, the limit. */
+  budgetMs: number = MAX_BUDGET_MS;
+  /** In `open`, the size that responses have proven harmless. In `queued` and `limited`, the limit. */
   size = 0;
+  readonly base: BaseLatency;
   readonly #estimator: Estimator;
-  /** The shortest budget in the current interval. */
-  #lowestBudgetMs = Infinity;
-  /** In `open`, the factor by which a response raises the size above what was in flight with its request. */
-  #gain = 2;
+  readonly #clock: Clock;
+  /** The state, apart from silence. */
+  #level: Exclude<WindowState, "silent"> = "open";
+  #isSilent = false;
+  /** The shortest budget since `#budgetAt`, which replaces `budgetMs` after `QUIET_MS`. */
+  #nextBudgetMs = MAX_BUDGET_MS;
+  #budgetAt = -Infinity;
+  /** The highest recent rate. */
+  #bestRate = 0;
+  /** When the demand last exceeded the capacity. */
+  #excessAt = -Infinity;
   #openedAt = 0;
-  /** In `limited`, the latency that this client cannot lower; 0 while that is not known. */
-  #baseMs = 0;
-  #trial: Trial | undefined;
-  #cutAt = 0;
-  /**
-   * In `limited`, until a request is rejected or times out: when the limit began, and the responses since then.
-   */
-  #unconfirmed: { readonly since: number; responses: number } | undefined;
-  /** The intervals in a row with a latency above half of the budget. */
-  #slowIntervals = 0;
-  /** In `silent`, whether this client's own requests are the likely cause. */
-  #isOwnSilence = false;
   #silenceEndedAt = -Infinity;
-  /** When a request last waited, and when one was last sent. */
-  #waitedAt = 0;
+  /** When timeouts last corrected the window. Only requests sent since then show the effect. */
+  #correctedAt = -Infinity;
+  /** When the state was last confirmed, and when a request was last sent. */
+  #confirmedAt = 0;
   #sentAt = 0;
 
-  constructor(estimator: Estimator) {
+  constructor(estimator: Estimator, clock: Clock) {
     this.#estimator = estimator;
+    this.#clock = clock;
+    this.base = new BaseLatency(estimator);
+  }
+
+  get state(): WindowState {
+    return this.#isSilent ? "silent" : this.#level;
   }
 
   /**
@@ -62,47 +64,44 @@ export class Window {
    * @param timeLeftMs the time that the request's call has for this round trip
    */
   nextSendAt(waitingSince: number, timeLeftMs: number): number {
-    const { inFlight, lowestMs, latencyMs, usualRate, quietSince } = this.#estimator;
-    if (this.state === "silent") return this.#sentAt + this.budgetMs / PROBES_PER_BUDGET;
-    if (this.state !== "open") return inFlight < this.size ? -Infinity : Infinity;
+    const { inFlight, latencyMs } = this.#estimator;
+    if (this.#isSilent) return this.#sentAt + this.budgetMs / PROBES_PER_BUDGET;
+    if (inFlight < this.size) return -Infinity;
+    if (this.#level !== "open") return Infinity;
     // A burst waits for the first responses, which costs a round trip. The longer that is, the more is risked.
-    const roundTripMs = lowestMs === Infinity ? 0 : lowestMs;
-    const burstSize = Math.min(roundTripMs * USUAL_RATE, this.budgetMs * LOWEST_RATE);
-    const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize);
+    const burstSize = Math.min(latencyMs * USUAL_RATE, this.budgetMs * LOWEST_RATE);
+    // Even one at a time, a fast store serves this many in a small part of the budget.
+    const serialSize = latencyMs > 0 ? Math.sqrt(this.budgetMs / latencyMs) : 0;
+    const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize, serialSize);
     if (inFlight < size) return -Infinity;
-    const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * DOUBLING_TIME;
+    const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
     // A wait that ends before the first response can arrive protects nothing.
-    if (waitMs < roundTripMs) return -Infinity;
-    // A load that the store has been serving is no burst, although a latency step puts more of it in flight.
-    const steadyAt = quietSince - latencyMs + (inFlight + 1) / (usualRate * STEADY_MARGIN);
-    return Math.min(steadyAt, Math.max(waitingSince, this.#openedAt) + waitMs);
+    return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
   }
 
   /** Like `nextSendAt()`, for a window that is full of requests that may be waiting for a lock. */
   nextSendBesideLockWaitsAt(): number {
-    const { respondedAt, latencyMs, rate } = this.#estimator;
-    return Math.max(respondedAt + latencyMs, this.#sentAt + 1 / rate);
+    const { respondedAt, latencyMs, drainRate } = this.#estimator;
+    return Math.max(respondedAt + latencyMs, this.#sentAt + 1 / drainRate);
   }
 
   /** Records a new request, ahead of which `waiting` others wait in the client. */
   onRequest(budgetMs: number, waiting: number, now: number): void {
-    const { restingMs, latencyMs, respondedAt } = this.#estimator;
     // A request that would be late without any queue is no reason to shorten the queue.
-    if (budgetMs > (this.state === "limited" ? this.#baseMs : restingMs) || this.budgetMs === Infinity) {
-      this.#lowestBudgetMs = Math.min(this.#lowestBudgetMs, budgetMs);
-      this.budgetMs = Math.min(this.budgetMs, budgetMs);
-    }
+    if (budgetMs > this.base.ms) this.#addBudget(budgetMs, now);
     if (this.state === "open") return;
-    if (waiting === 0 && now - this.#waitedAt > QUIET_MS + Math.min(latencyMs, this.budgetMs)) {
-      this.#open(now);
-    } else if (this.state === "rising") this.#limitIfLate(waiting, now);
-    else if (waiting > 0 && now - respondedAt > 2 * this.budgetMs) this.#silence(respondedAt, now);
+    const { latencyMs, respondedAt } = this.#estimator;
+    if (waiting > 0) this.#isSilent ||= now - respondedAt > 2 * this.budgetMs;
+    else if (now - this.#confirmedAt > QUIET_MS + Math.min(latencyMs, this.budgetMs)) {
+      this.#isSilent = false;
+      this.#level = "open";
+      this.size = 0;
+    }
   }
 
   /** Records that a request has left the client's queue, whether or not it was sent. */
-  onWaited(now: number, { isRejected }: { readonly isRejected: boolean }): void {
-    if (isRejected) this.#unconfirmed = undefined;
-    this.#waitedAt = now;
+  onWaited(now: number): void {
+    this.#confirmedAt = now;
   }
 
   onSent(now: number): void {
@@ -110,173 +109,140 @@ export class Window {
   }
 
   /** Records any response, even an error of the store. */
-  onResponse({ inFlightAtSend }: Sample, now: number): void {
-    if (this.#unconfirmed !== undefined) this.#unconfirmed.responses++;
-    if (this.state === "silent") {
-      if (this.#isOwnSilence) this.#limit(now, { isConfirmed: true });
-      else this.#open(now);
-      this.#silenceEndedAt = now;
-    } else if (this.state === "open") this.size = Math.max(this.size, inFlightAtSend * this.#gain);
+  onResponse(now: number): void {
+    if (!this.#isSilent) return;
+    this.#isSilent = false;
+    this.#silenceEndedAt = this.#openedAt = now;
   }
 
-  /** Records a request whose time ran out in flight, and returns whether the store has been silent since. */
-  onTimeout(sample: Sample, now: number, mayHaveWaitedForLock: boolean): boolean {
-    const { flow, sequence, sentAt } = sample;
-    const { respondedAt, inFlight, latencyMs } = this.#estimator;
-    if (sequence < flow.served) return false;
-    const isSilent = respondedAt < sentAt && now - sentAt >= this.budgetMs / 2 && !mayHaveWaitedForLock;
-    this.#estimator.onTimeout(sample, now);
-    if (inFlight < MIN_OVERLOAD_REQUESTS) return isSilent;
-    const hasUsedBudget = now - sentAt >= this.budgetMs * (1 - NOISE);
-    // A series of cuts that ended now would take a backlog of expired requests for the base.
-    if (hasUsedBudget) this.#trial = this.#unconfirmed = undefined;
-    // A client that joined a full queue has never measured a lower latency.
-    const isQueueFull = hasUsedBudget && latencyMs > this.budgetMs * CUT;
-    // On a slow link, the calls with the least time to spare time out without any queue.
-    const isWidespread = this.state === "rising" || flow.timeoutRatio > MAX_TIMEOUT_RATIO;
-    if (isSilent) this.#silence(sentAt, now);
-    else if (this.state === "silent" || this.state === "limited") return false;
-    else if (isWidespread && this.#isStrained && (this.#mayHaveQueue || isQueueFull)) {
-      this.#limit(now, { isConfirmed: true });
-    }
-    return isSilent;
+  /** Lets a burst grow with each response, because all of its responses may arrive within one interval. */
+  onServed({ load, sentAt }: Sample, now: number): void {
+    if (this.#level !== "open") return;
+    this.size = Math.max(this.size, load * Math.min(MAX_GROWTH, this.#allowedMs / (now - sentAt)));
   }
 
-  /** Adapts to new estimates. `sample` has completed the interval. */
-  onInterval({ inFlightAtSend }: Sample, waiting: number, now: number): void {
-    const { latencyMs, rate, intervalMs, isRising } = this.#estimator;
-    if (this.#lowestBudgetMs !== Infinity) {
-      this.budgetMs = Math.min(this.#lowestBudgetMs, this.budgetMs * 2 ** (intervalMs / QUIET_MS));
+  /** Records a request that timed out without any response from the store since it was sent. */
+  onSilence(sample: Sample, now: number): void {
+    if (this.#estimator.inFlight < MIN_OVERLOAD_REQUESTS) return;
+    this.#isSilent = true;
+    this.#confirmedAt = now;
+    // A store that was slow before, or that goes silent whenever it gets the load, is overloaded and not frozen.
+    const isRelapse = sample.sentAt - this.#silenceEndedAt < this.budgetMs * RETEST_BUDGETS;
+    if (this.#isStrained || isRelapse) this.#cutBlindly(sample, now);
+  }
+
+  /** Records a request that timed out while the store responded to others, and its call's round trips. */
+  onTimeout(sample: Sample, roundTrips: number, now: number): void {
+    if (sample.sentAt < this.#silenceEndedAt) return;
+    const estimator = this.#estimator;
+    estimator.onTimeout(sample, now);
+    estimator.countWaste(roundTrips);
+    const isOverloaded = estimator.wasteRatio > MAX_WASTE && estimator.inFlight >= MIN_OVERLOAD_REQUESTS;
+    if (isOverloaded && estimator.servedAt < sample.sentAt) this.#cutBlindly(sample, now);
+  }
+
+  /** Adapts to new estimates. */
+  onInterval({ demand, isShedding }: Backlog, now: number): void {
+    const { inFlight, latencyMs, load, rate, usualRate, intervalMs } = this.#estimator;
+    const wasLimited = this.#level === "limited";
+    const decay = Math.exp(-intervalMs / Math.min(this.budgetMs / 2, latencyMs * RATE_MEMORY));
+    this.#bestRate = Math.max(rate, this.#bestRate * decay);
+    if (wasLimited) this.#bestRate = Math.max(this.#bestRate, this.base.test(this.#targetMs, now));
+    else this.base.observe(now);
+    if (this.#isFailing || (wasLimited && isShedding && this.#isRetestDue)) {
+      this.base.forget();
+      this.#correctedAt = now;
     }
-    this.#lowestBudgetMs = Infinity;
-    if (this.state === "open") this.#waitedAt = now;
-    this.#slowIntervals = latencyMs > this.budgetMs / 2 ? this.#slowIntervals + 1 : 0;
-    // Halfway to the budget, on a logarithmic scale.
-    const halfwayMs = Math.sqrt(latencyMs * this.budgetMs);
-    this.#gain = Math.max(2, halfwayMs / latencyMs);
-    // The latency may have stopped rising only because requests wait.
-    const isHoldingBack = this.state === "rising" && waiting > 0 && this.#mayHaveQueue;
-    if (this.state === "limited" && !this.#isLimitNeedless(waiting, now)) this.#adapt(waiting, now);
-    else if (isRising || isHoldingBack) {
-      this.state = "rising";
-      const size = rate * Math.min(halfwayMs, Math.max(this.budgetMs * RISING_TARGET, latencyMs));
+    if (inFlight + demand > this.#capacity * (wasLimited ? EXIT_RATIO : 1)) this.#excessAt = now;
+    // TiKV's rate can triple for an interval. Lifting the limit then would send the whole backlog.
+    const isExcessive = now - this.#excessAt <= (wasLimited && isShedding ? this.budgetMs : 0);
+    const hasQueue = this.#hasQueue;
+    // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
+    const canHelp = hasQueue || (wasLimited ? this.base.ms < this.budgetMs : latencyMs > 2 * this.base.ms);
+    if (isExcessive && canHelp) {
+      this.#level = "limited";
+      // The square root favors small windows, so that the shares of equal clients converge.
+      const size = this.#bestRate * this.#targetMs;
       this.size = size + Math.sqrt(size);
-      this.#limitIfLate(waiting, now);
-    } else {
-      if (this.state !== "open") this.#open(now);
-      this.size = Math.max(inFlightAtSend * this.#gain, this.size / 2);
-    }
-  }
-
-  /**
-   * An early estimate of the rate can be too low. If the demand fits after all, a smaller window would only leave
-   * the store to other clients. The responses are counted, because a few fast reads can inflate the estimate.
-   */
-  #isLimitNeedless(waiting: number, now: number): boolean {
-    if (this.#unconfirmed === undefined) return false;
-    const { since, responses } = this.#unconfirmed;
-    const { inFlight, rate } = this.#estimator;
-    return inFlight + waiting < Math.min(rate, responses / (now - since)) * this.budgetMs * CUT;
-  }
-
-  /** Whether a cut could lower the latency. A smaller excess can be jitter. */
-  get #mayHaveQueue(): boolean {
-    return this.#estimator.latencyMs * CUT > this.#estimator.lowestMs;
-  }
-
-  /** A pause of the store makes only one interval slow. */
-  get #isStrained(): boolean {
-    return this.#slowIntervals > 1;
-  }
-
-  #open(now: number): void {
-    this.state = "open";
-    this.size = 0;
-    this.#openedAt = now;
-  }
-
-  /** @param sentAt when the first of the unanswered requests was sent */
-  #silence(sentAt: number, now: number): void {
-    if (this.state === "silent") return;
-    this.#isOwnSilence = this.state === "limited" || (this.#isStrained && this.#mayHaveQueue) ||
-      sentAt - this.#silenceEndedAt < this.budgetMs;
-    this.state = "silent";
-    this.#waitedAt = now;
-  }
-
-  #limitIfLate(waiting: number, now: number): void {
-    const { inFlight, rate } = this.#estimator;
-    const isLate = inFlight + waiting > Math.max(rate * this.budgetMs, MIN_OVERLOAD_REQUESTS);
-    if (isLate && this.#mayHaveQueue) this.#limit(now, { isConfirmed: false });
-  }
-
-  #limit(now: number, { isConfirmed }: { readonly isConfirmed: boolean }): void {
-    const { rate, lowestMs, floorMs } = this.#estimator;
-    // A store that has only responded with errors has no rate to derive a limit from.
-    if (rate === 0) return this.#open(now);
-    this.state = "limited";
-    this.#unconfirmed = isConfirmed ? undefined : { since: now, responses: 0 };
-    this.#baseMs = floorMs;
-    this.size = Math.max(1, rate * this.#targetMs);
-    this.#trial = { size: this.size, rate, latencyMs: lowestMs, failures: 0, cuts: 1 };
-    this.#waitedAt = this.#cutAt = now;
-  }
-
-  /** The same for all clients with equal timeouts and no base, which is what makes their shares equal. */
-  get #targetMs(): number {
-    const baseMs = this.#baseMs;
-    const marginMs = Math.max(Math.min(baseMs / 2, (this.budgetMs - baseMs) / 3), baseMs * NOISE);
-    return Math.max(Math.min(this.budgetMs * TARGET, MAX_TARGET_MS), baseMs + marginMs);
-  }
-
-  #adapt(waiting: number, now: number): void {
-    const { latencyMs, pendingMs, sentAt } = this.#estimator;
-    // Fast reads say nothing about the writes that have not been answered.
-    if (latencyMs <= this.#targetMs && pendingMs > this.#targetMs) return;
-    this.#baseMs = Math.min(this.#baseMs, Math.max(latencyMs, pendingMs));
-    // Only a request that was sent after the last cut shows its effect.
-    if (sentAt < this.#cutAt) return;
-    if (latencyMs > this.#targetMs) return this.#cut(now);
-    // After a cut that has helped, test a lower base: the cause of the latency may have gone.
-    if (this.#trial !== undefined) {
-      this.#baseMs = Math.max(this.#estimator.floorMs, this.#baseMs * (1 - NOISE));
-    }
-    this.#trial = undefined;
-    if (waiting > 0) this.#grow();
-  }
-
-  /**
-   * Doubles per round trip to just below the target, and then adds a square root per round trip, which evens out
-   * the shares.
-   */
-  #grow(): void {
-    const { latencyMs, pendingMs, rate, intervalMs } = this.#estimator;
-    const hasQueue = latencyMs > this.#baseMs * (1 + NOISE);
-    const roundTrips = Math.min(1, intervalMs / Math.max(latencyMs, pendingMs));
-    const goal = rate * this.#targetMs * (hasQueue ? CUT : 1) * Math.min(1, latencyMs / pendingMs);
-    this.size = Math.max(
-      this.size + Math.sqrt(this.size) * roundTrips,
-      Math.min(goal, this.size * 2 ** roundTrips),
-    );
-  }
-
-  #cut(now: number): void {
-    const { latencyMs, lowestMs, rate } = this.#estimator;
-    const trial = this.#trial ??= { size: this.size, rate, latencyMs: Infinity, failures: 0, cuts: 0 };
-    // The cuts and increases of other clients can keep the latency just above the target for a while.
-    const isTelling = latencyMs > SHARED_QUEUE * this.#targetMs || latencyMs < lowestMs * (1 + NOISE);
-    const isUnchanged = Math.abs(latencyMs - trial.latencyMs) <= latencyMs * NOISE;
-    trial.failures = isTelling && isUnchanged ? trial.failures + 1 : 0;
-    trial.latencyMs = latencyMs;
-    this.#cutAt = now;
-    if (trial.failures < FAILED_CUTS && trial.cuts++ < MAX_CUTS) {
-      this.size = Math.max(1, this.size * CUT * Math.max(this.#targetMs / latencyMs, 1 / SHARED_QUEUE));
       return;
     }
-    // The latency is not this client's queue.
-    this.#baseMs = latencyMs;
-    this.size = Math.max(trial.size, trial.rate * latencyMs);
-    this.#trial = undefined;
+    if (!hasQueue && this.#level !== "open") this.#openedAt = now;
+    this.#level = hasQueue ? "queued" : "open";
+    this.#confirmedAt = now;
+    const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
+    this.size = Math.max(grown, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
+  }
+
+  get #hasQueue(): boolean {
+    const baseMs = this.base.ms;
+    return this.#estimator.latencyMs > Math.max(baseMs * NOISE, baseMs + this.budgetMs * NEGLIGIBLE);
+  }
+
+  /** The requests that the store can serve within the budget. */
+  get #capacity(): number {
+    const { latencyMs, usualRate } = this.#estimator;
+    const { budgetMs, base: { ms: baseMs } } = this;
+    // Only the latency above the base grows with the load, so a larger load would have a higher rate.
+    const scaledMs = budgetMs > baseMs ? latencyMs * (budgetMs - baseMs) / (latencyMs - baseMs) : 0;
+    const ms = Math.min(Math.max(scaledMs, budgetMs), budgetMs * HEADROOM);
+    return Math.max(Math.max(this.#bestRate, usualRate) * ms, MIN_OVERLOAD_REQUESTS);
+  }
+
+  /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
+  get #allowedMs(): number {
+    const { budgetMs } = this;
+    const reserveMs = this.#level === "open"
+      ? 0
+      : Math.max(0, budgetMs - this.#estimator.latencyMs) * RESERVE;
+    return Math.max(budgetMs - reserveMs, this.base.ms * HEADROOM);
+  }
+
+  /** The latency at which a limited window aims. */
+  get #targetMs(): number {
+    const { budgetMs, base: { ms: baseMs } } = this;
+    const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
+    return Math.max(Math.min(budgetMs * TARGET, MAX_TARGET_MS), Math.min(baseMs * HEADROOM, halfwayMs));
+  }
+
+  /** Whether calls fail with the current base, so that a smaller window has nothing to lose. */
+  get #isFailing(): boolean {
+    const { wasteRatio, latencyMs, sentAt } = this.#estimator;
+    if (sentAt <= this.#correctedAt || !this.#isStrained) return false;
+    const hasOvershot = latencyMs > this.budgetMs && this.base.ms * NOISE < this.budgetMs;
+    return wasteRatio > MAX_WASTE || (this.#level === "limited" && hasOvershot);
+  }
+
+  get #isStrained(): boolean {
+    return this.#estimator.latencyMs > this.budgetMs / 2;
+  }
+
+  /**
+   * Clients that take each other's queue for their base can find that out only by yielding together. The periods are
+   * therefore aligned to the wall clock, and are powers of two, so that different ones coincide.
+   */
+  get #isRetestDue(): boolean {
+    const periodMs = 2 ** Math.ceil(Math.log2(this.budgetMs * RETEST_BUDGETS));
+    return this.#hasQueue && this.#clock.wallNow() % periodMs < this.#estimator.intervalMs;
+  }
+
+  #addBudget(budgetMs: number, now: number): void {
+    if (now - this.#budgetAt > QUIET_MS) {
+      this.budgetMs = now - this.#budgetAt > 2 * QUIET_MS ? MAX_BUDGET_MS : this.#nextBudgetMs;
+      this.#nextBudgetMs = MAX_BUDGET_MS;
+      this.#budgetAt = now;
+    }
+    this.#nextBudgetMs = Math.min(this.#nextBudgetMs, budgetMs);
+    this.budgetMs = Math.min(this.budgetMs, budgetMs);
+  }
+
+  /** Limits a window whose requests all time out, and so yield no estimates. Their latency is at least the budget. */
+  #cutBlindly({ sentAt }: Sample, now: number): void {
+    const { inFlight, rate } = this.#estimator;
+    if (sentAt <= this.#correctedAt || rate === 0) return;
+    this.base.forget();
+    this.#level = "limited";
+    this.size = Math.max(1, Math.min(this.size, inFlight) * TARGET);
+    this.#confirmedAt = this.#correctedAt = now;
   }
 }
 
@@ -284,15 +250,17 @@ const MIN_OPEN_SIZE = 32;
 /** Requests per millisecond. */
 const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
-const STEADY_MARGIN = 1.5;
-const DOUBLING_TIME = 0.04;
-const RISING_TARGET = 0.6;
-const TARGET = 0.2;
-const MAX_TARGET_MS = 400;
-const CUT = 0.75;
-const SHARED_QUEUE = 2;
-const FAILED_CUTS = 2;
-const MAX_CUTS = 6;
-const MAX_TIMEOUT_RATIO = 0.3;
+const NEGLIGIBLE = 0.04;
+const MAX_GROWTH = 8;
+const RESERVE = 0.45;
+const TARGET = 0.235;
+const MAX_TARGET_MS = 600;
+const MAX_BUDGET_MS = 3_600_000;
+const HEADROOM = 1.3;
+const EXIT_RATIO = 0.55;
+const RATE_MEMORY = 4;
+const RETEST_BUDGETS = 4;
+const MAX_WASTE = 0.7;
+const MIN_OVERLOAD_REQUESTS = 8;
 const PROBES_PER_BUDGET = 4;
 const QUIET_MS = 1_000;

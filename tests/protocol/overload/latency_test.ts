@@ -62,6 +62,47 @@ test("a store on which every write times out recovers although the reads stay fa
   }, { stores: 1 });
 });
 
+/**
+ * Gives reads and prewrites a queue each, in which one request in ten overtakes many others, as on a saturated TiKV.
+ */
+function serveOutOfOrder({ cluster, clock }: VirtualCluster, random: SeededRandom): void {
+  for (const [method, speed] of [["KvGet", 3], ["KvPrewrite", 1]] as const) {
+    let freeAt = 0;
+    cluster.faults.add({ method }, {
+      type: "delay",
+      get ms(): number {
+        freeAt = Math.max(freeAt, clock.now()) + 1_000 / (WRITES_PER_SECOND * speed);
+        return (freeAt - clock.now()) * (random.next() < 0.1 ? random.next() : 0.9 + 0.3 * random.next());
+      },
+    });
+  }
+}
+
+for (const load of [1.5, 2, 4]) {
+  test(`a store that serves out of order keeps its goodput at ${load} times its capacity`, SLOW, async () => {
+    for (let seed = 1; seed <= 3; seed++) {
+      await withVirtualCluster(async (fixture) => {
+        const client = await fixture.open({ timeoutMs: 2_000 });
+        await update(client, -1);
+        serveOutOfOrder(fixture, new SeededRandom(seed));
+        const records = await offerLoad(
+          fixture,
+          [[load * WRITES_PER_SECOND, 10]],
+          (index) => update(client, index),
+        );
+        const report = `seed ${seed}: ${goodput(records, 5, 10)}/s, ${
+          JSON.stringify(countOutcomes(records))
+        }`;
+        assert.ok(goodput(records, 5, 10) >= 0.8 * WRITES_PER_SECOND, report);
+        // At four times, the last writes before the limit can time out; see "Where it falls short" in the manual.
+        const limited = records.filter(({ startedAt }) => load < 4 || startedAt >= 1_000);
+        assert.equal(countOutcomes(limited)["undetermined"], undefined, report);
+        assert.ok((countOutcomes(records)["undetermined"] ?? 0) < records.length / 500, report);
+      }, { stores: 1 });
+    }
+  });
+}
+
 for (const roundTripMs of [100, 125]) {
   test(`a steady load does not wait when the round trip steps to ${roundTripMs} ms`, SLOW, async () => {
     const clock = new ManualClock();

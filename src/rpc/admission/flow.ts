@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+// The requests that share one of a store's queues.
+
+/**
+ * TiKV serves a queue only roughly in order: under load, a new request can overtake hundreds of others. A request
+ * therefore stays in flight until it ends, unless it has been overtaken and is also much older than is typical. Such
+ * a *straggler* waits for something other than the queue, such as a lock or a slow region.
+ */
+export class Flow {
+  /** The pending requests, without the stragglers. */
+  inFlight = 0;
+  /** For writes of data, the other writes. Lock requests on one key overtake nothing, but commits overtake them. */
+  lockFlow: Flow | undefined;
+  /** The most requests in flight, and the number served, in the current interval. */
+  peak = 0;
+  served = 0;
+  /** The means of the requests served in the latest interval that had any. `load` is 0 while the flow is idle. */
+  latencyMs = 0;
+  load = 0;
+  sentAt = 0;
+  /** A moving geometric mean, so that a minority of fast requests exposes a majority of slow ones. */
+  typicalMs = 0;
+  totalServed = 0;
+  #latencySumMs = 0;
+  #loadSum = 0;
+  #sentAtSum = 0;
+  #sequence = 0;
+  /** The pending requests up to this sequence number are stragglers. */
+  #lastStraggler = 0;
+  /** The next requests to become stragglers: those sent by `at`, of which `count` are still pending. */
+  readonly #cohort = { sequence: 0, at: -Infinity, count: 0 };
+
+  /** Counts a request, and returns its sequence number. */
+  onSent(): number {
+    this.peak = Math.max(this.peak, ++this.inFlight);
+    return ++this.#sequence;
+  }
+
+  isStraggler({ sequence }: Sample): boolean {
+    return sequence <= this.#lastStraggler;
+  }
+
+  /** Ends a request that is not a straggler. */
+  onEnded({ sequence }: Sample): void {
+    this.inFlight--;
+    if (sequence <= this.#cohort.sequence) this.#cohort.count--;
+  }
+
+  /** Measures a request after `onEnded()`. */
+  onServed({ sentAt, load, servedBefore, flowLoad }: Sample, latencyMs: number): void {
+    this.served++;
+    this.#latencySumMs += latencyMs;
+    // A request that has overtaken others did not wait for them, and would overstate the rate.
+    this.#loadSum += load * Math.min(1, (++this.totalServed - servedBefore) / flowLoad);
+    this.#sentAtSum += sentAt;
+    const typicalMs = this.typicalMs || latencyMs;
+    this.typicalMs = typicalMs * (latencyMs / typicalMs) ** Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
+  }
+
+  /** Stops counting the requests that are much older than one that was just served, and returns their number. */
+  dropStragglers(latencyMs: number, now: number): number {
+    const cohort = this.#cohort;
+    if (now - cohort.at <= STRAGGLER_AGE * latencyMs) return 0;
+    const stragglers = cohort.count;
+    this.inFlight -= stragglers;
+    this.#lastStraggler = cohort.sequence;
+    cohort.sequence = this.#sequence;
+    cohort.at = now;
+    cohort.count = this.inFlight;
+    return stragglers;
+  }
+
+  /** Updates the means. Those of a flow that only waits stay as they are, because TiKV responds in batches. */
+  measure(): void {
+    if (this.peak === 0) this.load = 0;
+    if (this.served === 0) return;
+    this.latencyMs = this.#latencySumMs / this.served;
+    this.load = this.#loadSum / this.served;
+    this.sentAt = this.#sentAtSum / this.served;
+  }
+
+  startInterval(): void {
+    this.served =
+      this.#latencySumMs =
+      this.#loadSum =
+      this.#sentAtSum =
+        0;
+    this.peak = this.inFlight;
+  }
+}
+
+/** A request that was sent. */
+export interface Sample {
+  readonly flow: Flow;
+  readonly sequence: number;
+  readonly sentAt: number;
+  /** The requests in flight in all flows when it was sent, including itself. */
+  readonly load: number;
+  /** Its flow's `inFlight` and `totalServed` at that time. */
+  readonly flowLoad: number;
+  readonly servedBefore: number;
+}
+
+const STRAGGLER_AGE = 2;
+const TYPICAL_GAIN = 4;

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+// How the transactions of a lane spend their timeout.
+
+import type { Operation } from "../../async/operation/operation.ts";
+import type { Work } from "../../async/operation/work.ts";
+import type { Descriptor } from "../commands/descriptor.ts";
+
+export class TransactionProfile {
+  /** The round trips to a store that most transactions need at most. */
+  roundTrips = 1;
+  /** The mean time that they spend elsewhere before they write: at PD and in their callbacks. */
+  elsewhereMs = 0;
+  #updatedAt = 0;
+
+  /** Records a new request. One that is parallel to another, a retry or cleanup adds no round trip. */
+  onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, now: number): void {
+    if (work.idleSince === undefined || cost.endsLocks) return;
+    work.elsewhereMs += now - work.idleSince;
+    work.idleSince = undefined;
+    // A transaction without a timeout may stay open for hours.
+    if (work.deadline === undefined || work.deadline.at === Infinity) return;
+    // However few transactions follow a long one, it is forgotten in about their timeout.
+    const age = Math.min(
+      1,
+      (now - this.#updatedAt) / Math.max(work.deadline.at - work.deadline.startedAt, 1),
+    );
+    this.#updatedAt = now;
+    const excess = ++work.roundTrips - this.roundTrips;
+    this.roundTrips += excess * (excess > 0 ? FAST_GAIN : Math.max(SLOW_GAIN, age));
+    this.elsewhereMs *= 1 - age;
+    if (cost.writesData) this.elsewhereMs += (work.elsewhereMs - this.elsewhereMs) * FAST_GAIN;
+  }
+
+  /** The time that a call can spend on one round trip. */
+  timeoutPerRoundTripMs({ deadline, existingWork: work }: Operation): number {
+    const timeoutMs = deadline.at - deadline.startedAt;
+    if (work?.deadline === undefined) return timeoutMs;
+    const totalMs = work.deadline.at - work.deadline.startedAt;
+    // The slow callbacks may be those of other transactions.
+    return Math.min(timeoutMs, Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.roundTrips);
+  }
+}
+
+const FAST_GAIN = 1 / 4;
+const SLOW_GAIN = 1 / 256;
