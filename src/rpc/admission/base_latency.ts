@@ -11,6 +11,7 @@ export class BaseLatency {
   #lowestMs = Infinity;
   #intervalsAtLowest = 0;
   #previousRate = 0;
+  #previousIntervalMs = 0;
   /** Where the latency stopped falling, although it is above the target of a limited window. */
   #plateau: Readonly<Record<"latencyMs" | "load" | "rate" | "at", number>> | undefined;
   #unlimitedAt = 0;
@@ -62,9 +63,14 @@ export class BaseLatency {
 
   /** Follows the latency down, and up through a step: a latency that the requests in flight cannot explain. */
   #follow(): void {
-    const { latencyMs, load, rate, usualRate, sentAt } = this.#estimator;
+    const { latencyMs, load, rate, usualRate, sentAt, intervalMs } = this.#estimator;
     const ownMs = load / Math.max(usualRate, this.#previousRate);
-    if (ownMs < latencyMs / 2 && sentAt <= this.#unlimitedAt) this.ms = Math.max(this.ms, latencyMs - ownMs);
+    if (ownMs < latencyMs / 2 && sentAt <= this.#unlimitedAt) {
+      // A longer route also pauses the responses. Too low a base would make the rest of it look like a queue.
+      const hasPaused = Math.max(intervalMs, this.#previousIntervalMs) > latencyMs / 2;
+      this.ms = Math.max(this.ms, hasPaused ? latencyMs : latencyMs - ownMs);
+    }
+    this.#previousIntervalMs = intervalMs;
     if (latencyMs * NOISE < this.#lowestMs) this.#intervalsAtLowest = 0;
     this.#lowestMs = Math.min(this.#lowestMs, latencyMs);
     this.ms = Math.min(this.ms, latencyMs);

@@ -157,9 +157,12 @@ export class Window {
     // TiKV's rate can triple for an interval. Lifting the limit then would send the whole backlog.
     const isExcessive = now - this.#excessAt <= (wasLimited && isShedding ? this.budgetMs : 0);
     const hasQueue = this.#hasQueue;
+    const { budgetMs, base: { ms: baseMs } } = this;
+    // A high base without a queue is a latency step, unless calls have already been rejected.
+    const keepsLimit = wasLimited && baseMs < budgetMs * (isShedding ? 1 : TARGET);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
-    const canHelp = hasQueue || (wasLimited ? this.base.ms < this.budgetMs : latencyMs > 2 * this.base.ms);
-    if (isExcessive && canHelp) {
+    const isBurst = !wasLimited && latencyMs > 2 * baseMs;
+    if (isExcessive && (hasQueue || keepsLimit || isBurst)) {
       this.#level = "limited";
       // The square root favors small windows, so that the shares of equal clients converge.
       const size = this.#bestRate * this.#targetMs;
