@@ -33,14 +33,9 @@ function* noHarm({ scene, on, off }: Comparison): Iterable<string> {
 }
 
 function* rejections({ scene, on, off }: Comparison): Iterable<string> {
-  // No scene reaches the memory limit. A write is rejected at once if the store's queue exceeds its whole timeout,
-  // so the last such call before it must also fail when off.
-  const isHopeless = ({ load, store, startedAt }: Call): boolean =>
-    !READS.includes(load.workload) &&
-    off.calls.findLast((call) => call.load === load && call.store === store && call.startedAt <= startedAt)
-        ?.outcome !== "ok";
+  // No scene reaches the memory limit.
   const early = on.calls.filter((call) =>
-    call.outcome === "overloaded" && latencyOf(call) < call.load.timeoutMs / 2 - 1 && !isHopeless(call)
+    call.outcome === "overloaded" && latencyOf(call) < call.load.timeoutMs / 2 - 1
   );
   if (early.length > 0) yield `${early.length} calls are rejected with more than half of their timeout left`;
   const failed = on.calls.filter(({ load, outcome }) => load.role === "main" && outcome !== "ok");
@@ -126,5 +121,4 @@ function latencyOf({ startedAt, endedAt }: Call): number {
   return endedAt - startedAt;
 }
 
-const READS: readonly Load["workload"][] = ["raw get", "raw scan", "read"];
 const { round } = Math;

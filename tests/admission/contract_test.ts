@@ -20,9 +20,15 @@ const REGRESSIONS = [
   10008,
   // A rate that was underestimated at first left the store to a neighbor.
   11498,
+  // The backlog of a frozen store was held after it had thawed.
+  5146,
+  // A limit outlasted a latency step, slow scans, and a freeze.
+  6205,
+  6207,
+  5890,
 ];
 /** These break rules 4 and 5 at the start of the overload; see "Where it falls short" in the manual. */
-const KNOWN_MISSES = [5, 6, 10];
+const KNOWN_MISSES = [5, 10];
 
 for (const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...REGRESSIONS]) {
   const scene = drawScene(seed);

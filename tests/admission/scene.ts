@@ -250,7 +250,7 @@ function drawDisturbance(
   return { kind, from: start, to: end, delayMs, slowdown: draw.log(1.5, 10) };
 }
 
-class Draw {
+export class Draw {
   readonly #random: SeededRandom;
 
   constructor(seed: number) {

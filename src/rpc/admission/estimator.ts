@@ -17,11 +17,12 @@ export class Estimator {
   /** The median of the recent intervals' responses per millisecond. A latency step does not change it. */
   usualRate = 0;
   intervalMs = 0;
-  /** The share of the recent requests whose calls then ran out of time. */
-  wasteRatio = 0;
-  /** When the store last responded, even with an error, and when it last served a request from its longest queue. */
+  /** The mean of the flows' base latencies. It is 0 before the first response. */
+  baseMs = 0;
+  /** Since when the window has been limited; `Infinity` while it is not. */
+  limitedAt: number = Infinity;
+  /** When the store last responded, even with an error. */
   respondedAt: number = -Infinity;
-  servedAt: number = -Infinity;
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
   #startedAt = -Infinity;
@@ -40,6 +41,11 @@ export class Estimator {
     return (this.inFlight + 1) / this.drainRate;
   }
 
+  /** Like `expectedMs`, which is too low if other clients refill the store's queue as this one's requests drain. */
+  get sharedMs(): number {
+    return Math.min(this.latencyMs, (this.inFlight + 1) / this.rate);
+  }
+
   /** The latency of the slowest recent request, scaled down as the queue drains. */
   get highestMs(): number {
     return this.#peak.latencyMs * Math.min(1, (this.inFlight + 1) / this.#peak.load);
@@ -47,7 +53,9 @@ export class Estimator {
 
   /** TiKV queues reads apart from writes, and by priority. Writes of data wait for Raft, and most locks do not. */
   flow({ isWrite, cost: { writesData } }: Descriptor<unknown, unknown>, priority = 0): Flow {
-    const flow = this.#flows[priority * 3 + (writesData ? 1 : isWrite ? 2 : 0)] ??= new Flow();
+    const flow = this.#flows[priority * 3 + (writesData ? 1 : isWrite ? 2 : 0)] ??= new Flow(
+      isWrite && !writesData,
+    );
     if (writesData) flow.lockFlow ??= this.#flows[priority * 3 + 2];
     return flow;
   }
@@ -64,25 +72,23 @@ export class Estimator {
     sample.flow.onEnded(sample);
   }
 
-  /** Reads can stay fast while every write times out, and would otherwise be all that is measured. */
-  onTimeout({ flow, sentAt }: Sample, now: number): void {
-    flow.latencyMs = Math.max(flow.latencyMs, now - sentAt);
+  /** See `BaseLatency`. */
+  markBase(): void {
+    for (const flow of this.#flows) flow?.base.mark();
   }
 
-  /** Records the end of a request, with the round trips that its call has wasted: 0 if it was served. */
-  countWaste(roundTrips: number): void {
-    this.wasteRatio += (roundTrips - this.wasteRatio) / (this.inFlight + MIN_WASTE_SAMPLES);
+  /** Takes effect with the next interval. */
+  adoptBase(): void {
+    for (const flow of this.#flows) flow?.base.adopt();
   }
 
   /** Measures a request after `onEnded()`. Returns whether that completed an interval. */
   onServed(sample: Sample, now: number): boolean {
     const latencyMs = Math.max(now - sample.sentAt, MIN_LATENCY_MS);
     const { flow } = sample;
-    flow.onServed(sample, latencyMs);
+    flow.onServed(sample, latencyMs, sample.sentAt > this.limitedAt, now);
     const usualMs = Math.max(latencyMs, flow.typicalMs);
     this.inFlight -= flow.dropStragglers(usualMs, now) + (flow.lockFlow?.dropStragglers(usualMs, now) ?? 0);
-    if (latencyMs * OWN_QUEUE > this.latencyMs) this.servedAt = now;
-    this.countWaste(0);
     const peak = this.#peak;
     if (latencyMs >= peak.latencyMs || now - peak.at > PEAK_MS) {
       peak.latencyMs = latencyMs;
@@ -100,17 +106,25 @@ export class Estimator {
   }
 
   #measureMeans(): void {
-    let [weight, latencyMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0];
+    let [weight, latencyMs, baseMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0, 0];
     for (const flow of this.#flows) {
       flow?.measure();
       if (flow === undefined || flow.load === 0) continue;
-      weight += flow.peak;
-      latencyMs += flow.peak * flow.latencyMs;
-      load += flow.peak * flow.load;
-      sentAt += flow.peak * flow.sentAt;
-      serviceMs += flow.peak * flow.latencyMs / flow.load;
+      if (flow.served > 0) flow.base.observe(flow, this.usualRate, flow.sentAt > this.limitedAt);
+      // Most of the pending lock requests may be waiting for a lock, so only the served ones count.
+      const count = Math.min(
+        flow.peak,
+        flow.hasLockWaits ? flow.served * INTERVALS_PER_ROUND_TRIP : Infinity,
+      );
+      weight += count;
+      baseMs += count * flow.base.ms;
+      latencyMs += count * flow.latencyMs;
+      load += count * flow.load;
+      sentAt += count * flow.sentAt;
+      serviceMs += count * flow.latencyMs / flow.load;
     }
     this.latencyMs = latencyMs / weight;
+    this.baseMs = baseMs / weight;
     this.load = load / weight;
     this.sentAt = sentAt / weight;
     this.rate = weight / serviceMs;
@@ -133,6 +147,4 @@ export class Estimator {
 const INTERVALS_PER_ROUND_TRIP = 5;
 const MIN_INTERVAL_MS = 5;
 const MIN_LATENCY_MS = 0.1;
-const OWN_QUEUE = 2;
 const PEAK_MS = 2_000;
-const MIN_WASTE_SAMPLES = 16;

@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // The requests that share one of a store's queues.
 
+import { BaseLatency, type Measurement } from "./base_latency.ts";
+
 /**
  * TiKV serves a queue only roughly in order: under load, a new request can overtake hundreds of others. A request
  * therefore stays in flight until it ends, unless it has been overtaken and is also much older than is typical. Such
  * a *straggler* waits for something other than the queue, such as a lock or a slow region.
  */
-export class Flow {
+export class Flow implements Measurement {
+  readonly hasLockWaits: boolean;
+  readonly base: BaseLatency = new BaseLatency();
   /** The pending requests, without the stragglers. */
   inFlight = 0;
   /** For writes of data, the other writes. Lock requests on one key overtake nothing, but commits overtake them. */
@@ -21,6 +25,9 @@ export class Flow {
   /** A moving geometric mean, so that a minority of fast requests exposes a majority of slow ones. */
   typicalMs = 0;
   totalServed = 0;
+  servedAt: number = -Infinity;
+  pauseMs = 0;
+  #pauseEndedAt = -Infinity;
   #latencySumMs = 0;
   #loadSum = 0;
   #sentAtSum = 0;
@@ -29,6 +36,10 @@ export class Flow {
   #lastStraggler = 0;
   /** The next requests to become stragglers: those sent by `at`, of which `count` are still pending. */
   readonly #cohort = { sequence: 0, at: -Infinity, count: 0 };
+
+  constructor(hasLockWaits: boolean) {
+    this.hasLockWaits = hasLockWaits;
+  }
 
   /** Counts a request, and returns its sequence number. */
   onSent(): number {
@@ -47,11 +58,20 @@ export class Flow {
   }
 
   /** Measures a request after `onEnded()`. */
-  onServed({ sentAt, load, servedBefore, flowLoad }: Sample, latencyMs: number): void {
+  onServed(sample: Sample, latencyMs: number, wasLimited: boolean, now: number): void {
+    const { sentAt, load, servedBefore, flowLoad } = sample;
+    const pauseMs = now - Math.max(sentAt, this.servedAt);
+    if (pauseMs > this.pauseMs || sentAt > this.#pauseEndedAt) {
+      this.pauseMs = pauseMs;
+      this.#pauseEndedAt = now;
+    }
+    this.servedAt = now;
     this.served++;
     this.#latencySumMs += latencyMs;
-    // A request that has overtaken others did not wait for them, and would overstate the rate.
-    this.#loadSum += load * Math.min(1, (++this.totalServed - servedBefore) / flowLoad);
+    // A request that has overtaken others did not wait for them, and would overstate the rate of a growing queue.
+    // If no queue can be growing, the others are slow for their own reasons, and the window needs room for them.
+    const allowance = wasLimited || latencyMs < 2 * this.base.ms ? SLOW_ALLOWANCE : 1;
+    this.#loadSum += load * Math.min(1, (++this.totalServed - servedBefore) / flowLoad * allowance);
     this.#sentAtSum += sentAt;
     const typicalMs = this.typicalMs || latencyMs;
     this.typicalMs = typicalMs * (latencyMs / typicalMs) ** Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
@@ -102,4 +122,5 @@ export interface Sample {
 }
 
 const STRAGGLER_AGE = 2;
+const SLOW_ALLOWANCE = 2 * STRAGGLER_AGE;
 const TYPICAL_GAIN = 4;

@@ -8,7 +8,6 @@ import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
-import { NOISE } from "./base_latency.ts";
 import { Estimator } from "./estimator.ts";
 import type { Flow, Sample } from "./flow.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
@@ -50,12 +49,12 @@ export class Permit implements Sample {
   isInChannel = false;
   #lane: Lane | undefined;
 
-  constructor(lane: Lane, { command, operation, priority }: AdmissionRequest, now: number) {
+  constructor(lane: Lane, { command, operation }: AdmissionRequest, flow: Flow, now: number) {
     const { estimator } = lane;
     this.#lane = lane;
     this.command = command;
     this.work = operation.existingWork;
-    this.flow = estimator.flow(command, priority);
+    this.flow = flow;
     this.sequence = estimator.onSent(this.flow);
     this.load = estimator.inFlight;
     this.flowLoad = this.flow.inFlight;
@@ -79,9 +78,10 @@ export class Permit implements Sample {
 
 class WaitingRequest extends Waiter {
   readonly request: AdmissionRequest;
+  readonly flow: Flow;
   permit: Permit | undefined;
 
-  constructor(request: AdmissionRequest) {
+  constructor(request: AdmissionRequest, flow: Flow) {
     const { command, operation: { deadline, work }, priority, bytes } = request;
     const { at: expiresAt, startedAt } = work.deadline !== undefined && work.deadline.at < deadline.at
       ? work.deadline
@@ -91,7 +91,9 @@ class WaitingRequest extends Waiter {
       : rankOf(priority);
     super({ rank, startedAt, expiresAt, signal: deadline.token, bytes });
     this.request = request;
+    this.flow = flow;
     this.isStarted = work.isStarted;
+    this.roundTrips = work.roundTrips;
   }
 }
 
@@ -123,29 +125,32 @@ export class Lane implements Outlet<WaitingRequest> {
 
   /** The time that a transaction should have left when it sends its first request. */
   get transactionMs(): number {
-    const { roundTrips, elsewhereMs } = this.#transactions;
+    const { roundTrips, elsewhereMs, savedMs } = this.#transactions;
     // About half of the time elsewhere precedes the first request.
-    return this.window.state === "limited" ? this.#writeMs * roundTrips + elsewhereMs / 2 : 0;
+    return this.window.state === "limited" ? (this.#writeMs - savedMs) * roundTrips + elsewhereMs / 2 : 0;
   }
 
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
-    const { window, queue } = this;
+    const { estimator, window, queue } = this;
     const { command, operation, operation: { existingWork: work }, attemptTimeoutMs, priority } = request;
-    if (work !== undefined) this.#transactions.onRequest(work, command, now);
+    const flow = estimator.flow(command, priority);
+    if (work?.isTransaction === true) {
+      this.#transactions.onRequest(work, command, Math.max(0, estimator.baseMs - flow.base.ms), now);
+    }
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
-    const share = rankOf(priority) === RANKS.high ? HIGH_SHARE : command.isWrite ? WRITE_SHARE : 1;
-    window.onRequest(Math.min(timeoutMs, attemptTimeoutMs) * share, queue.length, now);
+    window.onRequest(this.#budgetOf(request, Math.min(timeoutMs, attemptTimeoutMs)), queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData && now + this.#writeMs > expiryOf(operation);
-    const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(now, timeoutMs) <= now;
-    return hasRoom || (work?.reservations ?? 0) > 0 ? this.#admit(request, now) : undefined;
+    const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(flow, now, timeoutMs) <= now;
+    const maySend = hasRoom || window.sendsAhead(flow, now) || (work?.reservations ?? 0) > 0;
+    return maySend ? this.#admit(request, flow, now) : undefined;
   }
 
   /** Resolves to a permit, or to the error of a request that was not sent. */
   wait(request: AdmissionRequest, now: number): Promise<Permit | TikvError> {
     return new Promise((resolve) => {
-      const waiter = new WaitingRequest(request);
+      const waiter = new WaitingRequest(request, this.estimator.flow(request.command, request.priority));
       const { maxWaitMs, operation: { work } } = request;
       const timer = maxWaitMs === undefined
         ? undefined
@@ -155,7 +160,6 @@ export class Lane implements Outlet<WaitingRequest> {
       this.queue.add(waiter, now, (error) => {
         timer?.cancel();
         this.window.onWaited(this.#deps.clock.now());
-        if (error?.kind === "overloaded" && waiter.isStarted) this.estimator.countWaste(work.roundTrips || 1);
         resolve(error ?? waiter.permit as Permit);
       });
     });
@@ -167,7 +171,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
     if (!isError) {
       this.estimator.respondedAt = now;
-      this.window.onResponse(now);
+      this.window.onResponse(permit, now);
       if (isServed(permit.command, outcome)) this.#onServed(permit, now);
     } else if (permit.isInChannel) this.#onError(permit, outcome, now);
     if (this.queue.length > 0) this.queue.dispatch(now);
@@ -178,12 +182,14 @@ export class Lane implements Outlet<WaitingRequest> {
     return state === "open" ? undefined : state === "silent" ? 1 : size;
   }
 
-  nextPassAt({ request, queuedAt, expiresAt }: WaitingRequest, waitingSince: number): number {
+  nextPassAt(waiter: WaitingRequest, waitingSince: number, now: number): number {
+    if (this.#isFutile(waiter, now)) return Infinity;
+    const { request, flow, queuedAt, expiresAt } = waiter;
     const timeLeftMs = Math.min(
       this.#transactions.timeoutPerRoundTripMs(request.operation),
       expiresAt - queuedAt,
     );
-    const at = this.window.nextSendAt(waitingSince, timeLeftMs);
+    const at = this.window.nextSendAt(flow, waitingSince, timeLeftMs);
     // The holder of the lock may be in the queue.
     const mayBeBlocked = at === Infinity && 2 * this.#lockRequests > this.estimator.inFlight;
     return mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : at;
@@ -195,24 +201,24 @@ export class Lane implements Outlet<WaitingRequest> {
     return calls * this.#transactions.roundTrips / this.estimator.drainRate;
   }
 
-  neededMs(
-    { request: { command, operation }, rank, isStarted, startedAt, expiresAt }: WaitingRequest,
-  ): number {
-    const { state, base } = this.window;
-    const { highestMs, latencyMs, expectedMs } = this.estimator;
+  neededMs({ request: { command, operation }, rank, isStarted }: WaitingRequest): number {
+    const { state } = this.window;
+    const { highestMs, latencyMs, baseMs, expectedMs } = this.estimator;
     // With nothing in flight, no response could correct the estimates.
     if (this.estimator.inFlight === 0) return 0;
     if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
     if (state !== "limited") {
       return command.cost.writesData ? this.#writeMs : state === "queued" ? expectedMs : 0;
     }
-    if (command.cost.writesData && Math.min(highestMs, latencyMs) > expiresAt - startedAt) return Infinity;
-    if (operation.work.isTransaction && !isStarted) return this.transactionMs;
-    return command.isWrite ? this.#writeMs : Math.max(highestMs, base.ms);
+    const { isTransaction, roundTrips } = operation.work;
+    if (isTransaction && !isStarted) return this.transactionMs;
+    const ms = command.isWrite ? this.#writeMs : Math.max(highestMs, baseMs);
+    if (!isTransaction || command.cost.writesData || !this.queue.isShedding) return ms;
+    return Math.max(ms, latencyMs * (this.#transactions.roundTrips - roundTrips + 1));
   }
 
   pass(waiter: WaitingRequest, now: number): void {
-    waiter.permit = this.#admit(waiter.request, now);
+    waiter.permit = this.#admit(waiter.request, waiter.flow, now);
   }
 
   error({ request }: Pick<WaitingRequest, "request">, kind: ErrorKind, reason?: string): RpcError {
@@ -229,19 +235,36 @@ export class Lane implements Outlet<WaitingRequest> {
     return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
   }
 
-  /** The time that a write should have left, because it would be undetermined if it timed out. */
-  get #writeMs(): number {
-    const { state, base } = this.window;
-    if (state === "open") return 0;
-    const { expectedMs, latencyMs, highestMs, inFlight, rate } = this.estimator;
-    // The other estimates fall as this client's requests drain, even if other clients refill the store's queue.
-    const sharedMs = Math.min(latencyMs, (inFlight + 1) / rate);
-    if (state === "silent") return sharedMs;
-    if (state === "queued") return Math.max(expectedMs, sharedMs) * NOISE;
-    return base.ms + (Math.max(expectedMs, sharedMs, highestMs, base.ms) - base.ms) * WRITE_MARGIN;
+  /** The latency that a request allows, given its time for this round trip. */
+  #budgetOf({ command, priority }: AdmissionRequest, ms: number): number {
+    if (rankOf(priority) === RANKS.high) return ms - Math.max(0, ms - this.estimator.baseMs) / 2;
+    return command.isWrite ? ms * WRITE_SHARE : ms;
   }
 
-  #admit(request: AdmissionRequest, now: number): Permit {
+  /**
+   * Whether a call would time out, and delay others that would not. It is held and not rejected, because the latency
+   * may fall. A call whose timeout is below the base is sent, because holding it would only block the queue.
+   */
+  #isFutile({ request, flow, isStarted, startedAt, expiresAt }: WaitingRequest, now: number): boolean {
+    const { estimator: { inFlight, latencyMs, sharedMs, baseMs }, window: { state } } = this;
+    if (state === "silent" || inFlight === 0 || expiresAt - startedAt <= baseMs) return false;
+    const leftMs = expiresAt - now;
+    // Started work is at the head of the queue, so it is held only if it would be undetermined.
+    if (isStarted) return state === "limited" && request.command.cost.writesData && leftMs < sharedMs;
+    return (state === "limited" || this.queue.isShedding) && leftMs < Math.min(latencyMs, flow.typicalMs);
+  }
+
+  /** The time that a write should have left, because it would be undetermined if it timed out. */
+  get #writeMs(): number {
+    const { state } = this.window;
+    if (state === "open") return 0;
+    const { expectedMs, sharedMs, highestMs, baseMs } = this.estimator;
+    if (state === "silent") return sharedMs;
+    if (state === "queued") return Math.max(expectedMs, sharedMs) * QUEUED_WRITE_MARGIN;
+    return baseMs + (Math.max(expectedMs, sharedMs, highestMs, baseMs) - baseMs) * WRITE_MARGIN;
+  }
+
+  #admit(request: AdmissionRequest, flow: Flow, now: number): Permit {
     const work = request.operation.existingWork;
     if (canWaitForLock(request.command)) {
       this.#lockRequests++;
@@ -249,8 +272,8 @@ export class Lane implements Outlet<WaitingRequest> {
     }
     if (work?.isTransaction === true && !work.isStarted) this.#deps.onTransaction();
     work?.start();
-    this.window.onSent(now);
-    return new Permit(this, request, now);
+    this.window.onSent(flow, now);
+    return new Permit(this, request, flow, now);
   }
 
   #onServed(permit: Permit, now: number): void {
@@ -278,13 +301,10 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Returns whether the store has been silent since the request was sent. */
   #onTimeout(permit: Permit, now: number): boolean {
     const { window, estimator: { respondedAt } } = this;
-    const { flow, command, work, sentAt } = permit;
+    const { flow, command, sentAt } = permit;
     if (flow.isStraggler(permit)) return false;
-    const isSilent = respondedAt < sentAt && now - sentAt >= window.budgetMs / 2 && !canWaitForLock(command);
-    if (isSilent) window.onSilence(permit, now);
-    // The responses that were under way when a store froze do not show that it is serving.
-    else if (respondedAt >= (sentAt + now) / 2) window.onTimeout(permit, work?.roundTrips || 1, now);
-    return isSilent;
+    window.onTimeout(permit, now);
+    return respondedAt < sentAt && now - sentAt >= window.budget.ms / 2 && !canWaitForLock(command);
   }
 }
 
@@ -306,8 +326,8 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
   return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
 }
 
-/** The part of its time that a write, or a request of high priority, allows the store's queue to take. */
+/** The part of its time that a write allows the store's queue to take. */
 const WRITE_SHARE = 0.9;
-const HIGH_SHARE = 0.5;
 /** A write is sent only with this many times the expected queueing delay left. */
-const WRITE_MARGIN = 1.5;
+const QUEUED_WRITE_MARGIN = 1.15;
+const WRITE_MARGIN = 1.3;

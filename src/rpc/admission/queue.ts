@@ -27,10 +27,10 @@ export interface Outlet<W> {
   readonly labels: Pick<EventOf<"admission">, "address" | "lane">;
   readonly windowSize: number | undefined;
   /** Returns when the next waiter may pass, unless `dispatch()` is called earlier. */
-  nextPassAt(waiter: W, waitingSince: number): number;
+  nextPassAt(waiter: W, waitingSince: number, now: number): number;
   /** How long it takes until this many calls have passed; 0 if that is unknown. */
   drainMs(count: number): number;
-  /** The time that a waiter needs after it has passed; `Infinity` if even its whole timeout would not suffice. */
+  /** The time that a waiter needs after it has passed. */
   neededMs(waiter: W): number;
   pass(waiter: W, now: number): void;
   /** Creates the error of a waiter that did not pass. Without a reason, it describes the overload. */
@@ -62,6 +62,8 @@ export class Waiter implements HeapEntry, AbortListener {
   readonly bytes: number;
   /** Whether its work has already sent a request. */
   isStarted = false;
+  /** The round trips that its transaction has begun. */
+  roundTrips = 0;
   heapIndex = -1;
   /** Its entry in the heap that is ordered by age. */
   readonly byAge: HeapEntry & { readonly waiter: Waiter } = { heapIndex: -1, waiter: this };
@@ -99,7 +101,9 @@ class Rank<W extends Waiter> {
   readonly newest = new DeadlineHeap<Waiter["byAge"]>();
 
   add(waiter: W): void {
-    (waiter.isStarted ? this.started : this.fresh).add(waiter, waiter.expiresAt);
+    // Transactions with the same deadline would otherwise take turns, and all be unfinished when it passes.
+    const at = waiter.expiresAt - waiter.roundTrips * TIE_BREAK_MS;
+    (waiter.isStarted ? this.started : this.fresh).add(waiter, at);
     if (!waiter.isStarted) this.newest.add(waiter.byAge, -waiter.startedAt);
   }
 
@@ -176,7 +180,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.isShedding = this.hasRejected(now) ||
       now + this.#outlet.drainMs(this.length) > this.#lastExpiresAt;
     for (let waiter = this.#next(); waiter !== undefined; waiter = this.#next()) {
-      const passAt = this.#outlet.nextPassAt(waiter, this.#waitingSince);
+      const passAt = this.#outlet.nextPassAt(waiter, this.#waitingSince, now);
       if (now >= this.#lateAt(waiter)) this.#reject(waiter, now);
       else if (now >= passAt) this.#pass(waiter, now);
       else {
@@ -276,7 +280,6 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   #lateAt(waiter: W): number {
     const { startedAt, expiresAt } = waiter;
     const neededMs = this.#outlet.neededMs(waiter);
-    if (neededMs === Infinity) return startedAt;
     return expiresAt - Math.min(neededMs + TIMER_MARGIN_MS, (expiresAt - startedAt) / 2);
   }
 
@@ -319,6 +322,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   }
 }
 
+const TIE_BREAK_MS = 0.001;
 const TIMER_MARGIN_MS = 5;
 const MAX_MEMORY_MS = 1_250;
 const REPORT_INTERVAL_MS = 100;

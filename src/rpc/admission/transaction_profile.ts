@@ -10,10 +10,12 @@ export class TransactionProfile {
   roundTrips = 1;
   /** The mean time that they spend elsewhere before they write: at PD and in their callbacks. */
   elsewhereMs = 0;
+  /** By how much the base latency of their mean request is below the lane's, as when only writes are slow. */
+  savedMs = 0;
   #updatedAt = 0;
 
   /** Records a new request. One that is parallel to another, a retry or cleanup adds no round trip. */
-  onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, now: number): void {
+  onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, savedMs: number, now: number): void {
     if (work.idleSince === undefined || cost.endsLocks) return;
     work.elsewhereMs += now - work.idleSince;
     work.idleSince = undefined;
@@ -25,6 +27,7 @@ export class TransactionProfile {
       (now - this.#updatedAt) / Math.max(work.deadline.at - work.deadline.startedAt, 1),
     );
     this.#updatedAt = now;
+    this.savedMs += (savedMs - this.savedMs) * MEAN_GAIN;
     const excess = ++work.roundTrips - this.roundTrips;
     this.roundTrips += excess * (excess > 0 ? FAST_GAIN : Math.max(SLOW_GAIN, age));
     this.elsewhereMs *= 1 - age;
@@ -37,9 +40,13 @@ export class TransactionProfile {
     if (work?.deadline === undefined) return timeoutMs;
     const totalMs = work.deadline.at - work.deadline.startedAt;
     // The slow callbacks may be those of other transactions.
-    return Math.min(timeoutMs, Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.roundTrips);
+    return Math.min(
+      timeoutMs,
+      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.roundTrips + this.savedMs,
+    );
   }
 }
 
 const FAST_GAIN = 1 / 4;
+const MEAN_GAIN = 1 / 8;
 const SLOW_GAIN = 1 / 256;

@@ -3,15 +3,17 @@
 // interval's estimates. `docs/contributing/admission.md` gives the invariants and the reason for each constant.
 
 import type { Clock } from "../../async/time/clock.ts";
-import { BaseLatency, NOISE } from "./base_latency.ts";
+import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
-import type { Sample } from "./flow.ts";
+import type { Flow, Sample } from "./flow.ts";
+import { HEADROOM, Limit, NOISE } from "./limit.ts";
+import { MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
  * - `queued`: the store has a queue. It may grow, but stays below the budget.
  * - `limited`: the demand does not fit into the budget. The store's queue is kept near the target.
- * - `silent`: requests time out and there are no responses. Only probes are sent.
+ * - `silent`: requests time out and none is served. Only probes are sent, except in the flows that are spared.
  */
 export type WindowState = "open" | "queued" | "limited" | "silent";
 
@@ -23,27 +25,21 @@ export interface Backlog {
 }
 
 export class Window {
-  /** The shortest time that a recent request could spend on one round trip. */
-  budgetMs: number = MAX_BUDGET_MS;
+  readonly budget: Budget = new Budget();
   /** In `open`, the size that responses have proven harmless. In `queued` and `limited`, the limit. */
   size = 0;
-  readonly base: BaseLatency;
   readonly #estimator: Estimator;
   readonly #clock: Clock;
-  /** The state, apart from silence. */
-  #level: Exclude<WindowState, "silent"> = "open";
-  #isSilent = false;
-  /** The shortest budget since `#budgetAt`, which replaces `budgetMs` after `QUIET_MS`. */
-  #nextBudgetMs = MAX_BUDGET_MS;
-  #budgetAt = -Infinity;
-  /** The highest recent rate. */
-  #bestRate = 0;
-  /** When the demand last exceeded the capacity. */
+  readonly #silence = new Silence(this.budget);
+  #hasQueue = false;
+  #limit: Limit | undefined;
+  /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
   #excessAt = -Infinity;
+  #queueAt = -Infinity;
   #openedAt = 0;
-  #silenceEndedAt = -Infinity;
-  /** When timeouts last corrected the window. Only requests sent since then show the effect. */
-  #correctedAt = -Infinity;
+  /** The lowest base that has lasted for `SETTLED_INTERVALS` of an open window, and so needs no retest. */
+  #settledBaseMs = Infinity;
+  #openIntervals = 0;
   /** When the state was last confirmed, and when a request was last sent. */
   #confirmedAt = 0;
   #sentAt = 0;
@@ -51,11 +47,11 @@ export class Window {
   constructor(estimator: Estimator, clock: Clock) {
     this.#estimator = estimator;
     this.#clock = clock;
-    this.base = new BaseLatency(estimator);
   }
 
   get state(): WindowState {
-    return this.#isSilent ? "silent" : this.#level;
+    if (this.#silence.flow !== undefined) return "silent";
+    return this.#limit !== undefined ? "limited" : this.#hasQueue ? "queued" : "open";
   }
 
   /**
@@ -63,17 +59,24 @@ export class Window {
    * @param waitingSince since when requests have been waiting without interruption
    * @param timeLeftMs the time that the request's call has for this round trip
    */
-  nextSendAt(waitingSince: number, timeLeftMs: number): number {
+  nextSendAt(flow: Flow, waitingSince: number, timeLeftMs: number): number {
     const { inFlight, latencyMs } = this.#estimator;
-    if (this.#isSilent) return this.#sentAt + this.budgetMs / PROBES_PER_BUDGET;
+    const { state } = this;
+    if (state === "silent") {
+      return this.#isSpared(flow)
+        ? -Infinity
+        : this.#sentAt + this.#silence.probeIntervalMs * WAITING_PROBE_DELAY;
+    }
     if (inFlight < this.size) return -Infinity;
-    if (this.#level !== "open") return Infinity;
+    if (state !== "open") return Infinity;
     // A burst waits for the first responses, which costs a round trip. The longer that is, the more is risked.
-    const burstSize = Math.min(latencyMs * USUAL_RATE, this.budgetMs * LOWEST_RATE);
+    const burstSize = Math.min(latencyMs * USUAL_RATE, this.budget.ms * LOWEST_RATE);
     // Even one at a time, a fast store serves this many in a small part of the budget.
-    const serialSize = latencyMs > 0 ? Math.sqrt(this.budgetMs / latencyMs) : 0;
+    const serialSize = latencyMs > 0 ? Math.sqrt(this.budget.ms / latencyMs) : 0;
     const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize, serialSize);
     if (inFlight < size) return -Infinity;
+    // The backlog of a silence could cause the next one, so only responses make room for it.
+    if (waitingSince < this.#silence.endedAt) return Infinity;
     const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
     // A wait that ends before the first response can arrive protects nothing.
     return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
@@ -85,18 +88,24 @@ export class Window {
     return Math.max(respondedAt + latencyMs, this.#sentAt + 1 / drainRate);
   }
 
+  /** Whether a silent window sends a new request ahead of the waiters, which have less time left for a probe. */
+  sendsAhead(flow: Flow, now: number): boolean {
+    if (this.#silence.flow === undefined) return false;
+    return this.#isSpared(flow) || now >= this.#sentAt + this.#silence.probeIntervalMs;
+  }
+
   /** Records a new request, ahead of which `waiting` others wait in the client. */
   onRequest(budgetMs: number, waiting: number, now: number): void {
+    const { baseMs, latencyMs } = this.#estimator;
     // A request that would be late without any queue is no reason to shorten the queue.
-    if (budgetMs > this.base.ms) this.#addBudget(budgetMs, now);
-    if (this.state === "open") return;
-    const { latencyMs, respondedAt } = this.#estimator;
-    if (waiting > 0) this.#isSilent ||= now - respondedAt > 2 * this.budgetMs;
-    else if (now - this.#confirmedAt > QUIET_MS + Math.min(latencyMs, this.budgetMs)) {
-      this.#isSilent = false;
-      this.#level = "open";
-      this.size = 0;
-    }
+    if (budgetMs > baseMs) this.budget.add(budgetMs, now);
+    if (this.state === "open" || waiting > 0) return;
+    if ((this.#silence.flow ?? this.#estimator).inFlight >= MIN_OVERLOAD_REQUESTS) return;
+    if (now - this.#confirmedAt <= QUIET_MS + Math.min(latencyMs, this.budget.ms)) return;
+    this.#endLimit();
+    this.#silence.flow = undefined;
+    this.#hasQueue = false;
+    this.size = 0;
   }
 
   /** Records that a request has left the client's queue, whether or not it was sent. */
@@ -104,148 +113,109 @@ export class Window {
     this.#confirmedAt = now;
   }
 
-  onSent(now: number): void {
-    this.#sentAt = now;
+  onSent(flow: Flow, now: number): void {
+    if (!this.#silence.spares(flow)) this.#sentAt = now;
   }
 
   /** Records any response, even an error of the store. */
-  onResponse(now: number): void {
-    if (!this.#isSilent) return;
-    this.#isSilent = false;
-    this.#silenceEndedAt = this.#openedAt = now;
+  onResponse(sample: Sample, now: number): void {
+    if (this.#silence.onResponse(sample, now)) this.#openedAt = this.#excessAt = now;
   }
 
   /** Lets a burst grow with each response, because all of its responses may arrive within one interval. */
   onServed({ load, sentAt }: Sample, now: number): void {
-    if (this.#level !== "open") return;
+    if (this.state !== "open") return;
     this.size = Math.max(this.size, load * Math.min(MAX_GROWTH, this.#allowedMs / (now - sentAt)));
   }
 
-  /** Records a request that timed out without any response from the store since it was sent. */
-  onSilence(sample: Sample, now: number): void {
-    if (this.#estimator.inFlight < MIN_OVERLOAD_REQUESTS) return;
-    this.#isSilent = true;
+  /** Records a request that timed out and is not a straggler. */
+  onTimeout(sample: Sample, now: number): void {
+    if (!this.#silence.onTimeout(sample, now)) return;
     this.#confirmedAt = now;
-    // A store that was slow before, or that goes silent whenever it gets the load, is overloaded and not frozen.
-    const isRelapse = sample.sentAt - this.#silenceEndedAt < this.budgetMs * RETEST_BUDGETS;
-    if (this.#isStrained || isRelapse) this.#cutBlindly(sample, now);
-  }
-
-  /** Records a request that timed out while the store responded to others, and its call's round trips. */
-  onTimeout(sample: Sample, roundTrips: number, now: number): void {
-    if (sample.sentAt < this.#silenceEndedAt) return;
-    const estimator = this.#estimator;
-    estimator.onTimeout(sample, now);
-    estimator.countWaste(roundTrips);
-    const isOverloaded = estimator.wasteRatio > MAX_WASTE && estimator.inFlight >= MIN_OVERLOAD_REQUESTS;
-    if (isOverloaded && estimator.servedAt < sample.sentAt) this.#cutBlindly(sample, now);
+    // A store that had a queue, or that goes silent whenever it gets the load, is overloaded and not frozen.
+    if (!this.#hasQueue && !this.#silence.isRelapse) return;
+    this.size = Math.max(1, this.#startLimit(now).size);
+    this.#queueAt = now;
   }
 
   /** Adapts to new estimates. */
-  onInterval({ demand, isShedding }: Backlog, now: number): void {
-    const { inFlight, latencyMs, load, rate, usualRate, intervalMs } = this.#estimator;
-    const wasLimited = this.#level === "limited";
-    const decay = Math.exp(-intervalMs / Math.min(this.budgetMs / 2, latencyMs * RATE_MEMORY));
-    this.#bestRate = Math.max(rate, this.#bestRate * decay);
-    if (wasLimited) this.#bestRate = Math.max(this.#bestRate, this.base.test(this.#targetMs, now));
-    else this.base.observe(now);
-    if (this.#isFailing || (wasLimited && isShedding && this.#isRetestDue)) {
-      this.base.forget();
-      this.#correctedAt = now;
-    }
-    if (inFlight + demand > this.#capacity * (wasLimited ? EXIT_RATIO : 1)) this.#excessAt = now;
-    // TiKV's rate can triple for an interval. Lifting the limit then would send the whole backlog.
-    const isExcessive = now - this.#excessAt <= (wasLimited && isShedding ? this.budgetMs : 0);
-    const hasQueue = this.#hasQueue;
-    const { budgetMs, base: { ms: baseMs } } = this;
-    // A high base without a queue is a latency step, unless calls have already been rejected.
-    const keepsLimit = wasLimited && baseMs < budgetMs * (isShedding ? 1 : TARGET);
+  onInterval(backlog: Backlog, now: number): void {
+    const { state } = this;
+    const { latencyMs, baseMs, load, rate, usualRate } = this.#estimator;
+    this.#limit?.onInterval(now);
+    this.#hasQueue = latencyMs > Math.max(baseMs * NOISE, baseMs + this.budget.ms * NEGLIGIBLE);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
-    const isBurst = !wasLimited && latencyMs > 2 * baseMs;
-    if (isExcessive && (hasQueue || keepsLimit || isBurst)) {
-      this.#level = "limited";
-      // The square root favors small windows, so that the shares of equal clients converge.
-      const size = this.#bestRate * this.#targetMs;
-      this.size = size + Math.sqrt(size);
+    if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
+    if (this.#isExcessive(backlog)) this.#excessAt = now;
+    this.#openIntervals = state === "open" && !this.#hasQueue ? this.#openIntervals + 1 : 0;
+    if (this.#openIntervals >= SETTLED_INTERVALS) this.#settledBaseMs = Math.min(this.#settledBaseMs, baseMs);
+    if (this.#needsLimit(backlog, now)) {
+      const limit = this.#startLimit(now);
+      const isSettled = baseMs < this.#settledBaseMs * HEADROOM && this.#settledBaseMs < baseMs * HEADROOM;
+      if ((this.#hasQueue || limit.isEffective) && !isSettled) {
+        limit.retestIfDue(backlog.isShedding, now, this.#clock.wallNow());
+      }
+      this.size = limit.size;
       return;
     }
-    if (!hasQueue && this.#level !== "open") this.#openedAt = now;
-    this.#level = hasQueue ? "queued" : "open";
-    this.#confirmedAt = now;
+    this.#endLimit();
+    if (state !== "open") this.#openedAt = now;
+    if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
     this.size = Math.max(grown, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
   }
 
-  get #hasQueue(): boolean {
-    const baseMs = this.base.ms;
-    return this.#estimator.latencyMs > Math.max(baseMs * NOISE, baseMs + this.budgetMs * NEGLIGIBLE);
+  /** A client that left an effective limit early would take the shares of those that keep theirs. */
+  #isExcessive({ demand, isShedding }: Backlog): boolean {
+    const total = this.#estimator.inFlight + demand;
+    if (this.#limit?.isEffective !== true) return total > this.#capacity;
+    return (isShedding && demand >= 1) || total > this.#capacity * EXIT_RATIO;
+  }
+
+  #needsLimit({ isShedding }: Backlog, now: number): boolean {
+    const { latencyMs, sentAt } = this.#estimator;
+    const isExcessive = this.#excessAt === now;
+    if (this.#limit === undefined) return isExcessive && this.#queueAt === now;
+    // TiKV's rate can triple for an interval. Lifting the limit then would send the whole backlog.
+    const wasExcessive = now - this.#excessAt <= this.budget.ms;
+    if (this.#limit.isEffective) return wasExcessive;
+    // The limit may be a mistake, so it also ends once the base has explained the latency for a round trip.
+    return (isShedding ? wasExcessive : isExcessive) && sentAt < this.#queueAt + latencyMs;
+  }
+
+  #startLimit(now: number): Limit {
+    this.#estimator.limitedAt = Math.min(this.#estimator.limitedAt, now);
+    return this.#limit ??= new Limit(this.#estimator, this.budget, now);
+  }
+
+  #endLimit(): void {
+    this.#estimator.limitedAt = Infinity;
+    this.#limit = undefined;
+  }
+
+  /** Whether a flow has room beside the silent one. */
+  #isSpared(flow: Flow): boolean {
+    const inFlight = this.#estimator.inFlight - (this.#silence.flow?.inFlight ?? 0);
+    return this.#silence.spares(flow) && (this.#limit === undefined || inFlight < this.size);
   }
 
   /** The requests that the store can serve within the budget. */
   get #capacity(): number {
-    const { latencyMs, usualRate } = this.#estimator;
-    const { budgetMs, base: { ms: baseMs } } = this;
+    const { latencyMs, baseMs, drainRate } = this.#estimator;
+    const { ms: budgetMs } = this.budget;
     // Only the latency above the base grows with the load, so a larger load would have a higher rate.
-    const scaledMs = budgetMs > baseMs ? latencyMs * (budgetMs - baseMs) / (latencyMs - baseMs) : 0;
+    const scaledMs = budgetMs > baseMs
+      ? latencyMs * (budgetMs - baseMs) / Math.max(0, latencyMs - baseMs)
+      : 0;
     const ms = Math.min(Math.max(scaledMs, budgetMs), budgetMs * HEADROOM);
-    return Math.max(Math.max(this.#bestRate, usualRate) * ms, MIN_OVERLOAD_REQUESTS);
+    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, MIN_OVERLOAD_REQUESTS);
   }
 
   /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
   get #allowedMs(): number {
-    const { budgetMs } = this;
-    const reserveMs = this.#level === "open"
-      ? 0
-      : Math.max(0, budgetMs - this.#estimator.latencyMs) * RESERVE;
-    return Math.max(budgetMs - reserveMs, this.base.ms * HEADROOM);
-  }
-
-  /** The latency at which a limited window aims. */
-  get #targetMs(): number {
-    const { budgetMs, base: { ms: baseMs } } = this;
-    const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
-    return Math.max(Math.min(budgetMs * TARGET, MAX_TARGET_MS), Math.min(baseMs * HEADROOM, halfwayMs));
-  }
-
-  /** Whether calls fail with the current base, so that a smaller window has nothing to lose. */
-  get #isFailing(): boolean {
-    const { wasteRatio, latencyMs, sentAt } = this.#estimator;
-    if (sentAt <= this.#correctedAt || !this.#isStrained) return false;
-    const hasOvershot = latencyMs > this.budgetMs && this.base.ms * NOISE < this.budgetMs;
-    return wasteRatio > MAX_WASTE || (this.#level === "limited" && hasOvershot);
-  }
-
-  get #isStrained(): boolean {
-    return this.#estimator.latencyMs > this.budgetMs / 2;
-  }
-
-  /**
-   * Clients that take each other's queue for their base can find that out only by yielding together. The periods are
-   * therefore aligned to the wall clock, and are powers of two, so that different ones coincide.
-   */
-  get #isRetestDue(): boolean {
-    const periodMs = 2 ** Math.ceil(Math.log2(this.budgetMs * RETEST_BUDGETS));
-    return this.#hasQueue && this.#clock.wallNow() % periodMs < this.#estimator.intervalMs;
-  }
-
-  #addBudget(budgetMs: number, now: number): void {
-    if (now - this.#budgetAt > QUIET_MS) {
-      this.budgetMs = now - this.#budgetAt > 2 * QUIET_MS ? MAX_BUDGET_MS : this.#nextBudgetMs;
-      this.#nextBudgetMs = MAX_BUDGET_MS;
-      this.#budgetAt = now;
-    }
-    this.#nextBudgetMs = Math.min(this.#nextBudgetMs, budgetMs);
-    this.budgetMs = Math.min(this.budgetMs, budgetMs);
-  }
-
-  /** Limits a window whose requests all time out, and so yield no estimates. Their latency is at least the budget. */
-  #cutBlindly({ sentAt }: Sample, now: number): void {
-    const { inFlight, rate } = this.#estimator;
-    if (sentAt <= this.#correctedAt || rate === 0) return;
-    this.base.forget();
-    this.#level = "limited";
-    this.size = Math.max(1, Math.min(this.size, inFlight) * TARGET);
-    this.#confirmedAt = this.#correctedAt = now;
+    const { latencyMs, baseMs } = this.#estimator;
+    const reserveMs = this.#hasQueue ? Math.max(0, this.budget.ms - latencyMs) * RESERVE : 0;
+    return Math.max(this.budget.ms - reserveMs, baseMs * HEADROOM);
   }
 }
 
@@ -253,17 +223,10 @@ const MIN_OPEN_SIZE = 32;
 /** Requests per millisecond. */
 const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
-const NEGLIGIBLE = 0.04;
 const MAX_GROWTH = 8;
+const NEGLIGIBLE = 0.04;
 const RESERVE = 0.45;
-const TARGET = 0.235;
-const MAX_TARGET_MS = 600;
-const MAX_BUDGET_MS = 3_600_000;
-const HEADROOM = 1.3;
 const EXIT_RATIO = 0.55;
-const RATE_MEMORY = 4;
-const RETEST_BUDGETS = 4;
-const MAX_WASTE = 0.7;
-const MIN_OVERLOAD_REQUESTS = 8;
-const PROBES_PER_BUDGET = 4;
+const SETTLED_INTERVALS = 10;
+const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;

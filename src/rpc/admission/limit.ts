@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+// The size of a limited window, and the check that the limit lowers the latency. An instance lasts for one overload.
+// See `docs/contributing/admission.md`.
+
+import type { Budget } from "./budget.ts";
+import type { Estimator } from "./estimator.ts";
+
+export const NOISE = 1.15;
+export const HEADROOM = 1.3;
+
+export class Limit {
+  /** The maximum of the estimator's rate. It decays only while the latency exceeds the target. */
+  rate: number;
+  /** Whether the latency has fallen under this limit, as it does in an overload but not after a latency step. */
+  isEffective = false;
+  readonly #estimator: Estimator;
+  readonly #budget: Budget;
+  #highestMs = 0;
+  /** When the latency last fell or was near the target, and the rate before the window began to shrink. */
+  readonly #mark = { at: 0, latencyMs: 0, rate: 0 };
+  /** Whether the target ignores the base, and whether it ever has. */
+  #isRetesting = false;
+  #hasRetested = false;
+
+  constructor(estimator: Estimator, budget: Budget, now: number) {
+    this.#estimator = estimator;
+    this.#budget = budget;
+    this.rate = estimator.rate;
+    this.#setMark(now);
+  }
+
+  /** The square root favors small windows, so that the shares of equal clients converge. */
+  get size(): number {
+    const size = this.rate * this.#targetMs;
+    return size + Math.sqrt(size);
+  }
+
+  onInterval(now: number): void {
+    const { latencyMs, load, rate, sentAt, intervalMs } = this.#estimator;
+    const mark = this.#mark;
+    this.#highestMs = Math.max(this.#highestMs, latencyMs);
+    this.isEffective ||= latencyMs < this.#highestMs * EFFECTIVE_RATIO;
+    const decay = Math.exp(-intervalMs / Math.min(this.#budget.ms / 2, latencyMs));
+    this.rate = Math.max(rate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
+    const hasYielded = rate < mark.rate / 2 || (this.#isRetesting && load <= LEAST_LOAD);
+    if (latencyMs < this.#targetMs * HEADROOM) this.#setMark(now);
+    else if (latencyMs * NOISE < mark.latencyMs) this.#setMark(now, mark.rate);
+    else if (hasYielded && sentAt > mark.at + DRAIN_ROUND_TRIPS * latencyMs) {
+      // Sending less has only cost throughput, so this latency is not the client's own queue.
+      this.#estimator.adoptBase();
+      this.#isRetesting = false;
+      this.rate = Math.max(this.rate, mark.rate);
+      this.#setMark(now);
+    }
+  }
+
+  /**
+   * Ignores the base until it is adopted again, if calls fail with it. Clients that take each other's queue for their
+   * base can find that out only by yielding together. The periods are therefore aligned to the wall clock, and are
+   * powers of two, so that different ones coincide.
+   */
+  retestIfDue(isShedding: boolean, now: number, wallNow: number): void {
+    if (this.#targetMs === this.#shortTargetMs) return;
+    const { latencyMs, intervalMs } = this.#estimator;
+    const periodMs = 2 ** Math.ceil(Math.log2(this.#budget.ms * RETEST_BUDGETS));
+    const isDue = isShedding && (!this.#hasRetested || wallNow % periodMs < intervalMs);
+    if (!isDue && latencyMs <= this.#budget.ms) return;
+    this.#isRetesting = this.#hasRetested = true;
+    this.#setMark(now);
+  }
+
+  /** The latency at which the window aims. */
+  get #targetMs(): number {
+    const baseMs = this.#isRetesting ? 0 : this.#estimator.baseMs;
+    const halfwayMs = baseMs < this.#budget.ms ? (baseMs + this.#budget.ms) / 2 : Infinity;
+    return Math.max(this.#shortTargetMs, Math.min(baseMs * HEADROOM, halfwayMs));
+  }
+
+  /** The target of a nearby store. */
+  get #shortTargetMs(): number {
+    return Math.min(this.#budget.ms * TARGET, MAX_TARGET_MS);
+  }
+
+  #setMark(now: number, rate: number = this.rate): void {
+    this.#mark.at = now;
+    this.#mark.latencyMs = this.#estimator.latencyMs;
+    this.#mark.rate = rate;
+    this.#estimator.markBase();
+  }
+}
+
+const TARGET = 0.22;
+const MAX_TARGET_MS = 600;
+const EFFECTIVE_RATIO = 0.6;
+const DRAIN_ROUND_TRIPS = 1.5;
+const LEAST_LOAD = 3;
+const RETEST_BUDGETS = 4;
