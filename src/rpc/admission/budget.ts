@@ -6,8 +6,20 @@ export class Budget {
   ms: number = MAX_BUDGET_MS;
   #periodMinMs = MAX_BUDGET_MS;
   #periodStartedAt = -Infinity;
+  /** The share of the recent requests that had little more time than the base latency. */
+  #tightShare = 0;
 
-  add(ms: number, now: number): void {
+  /**
+   * Ignores a request that would be late without any queue, and a minority of tight ones. Those also time out when the
+   * latency merely varies, and no limit on the others prevents that.
+   */
+  add(ms: number, baseMs: number, now: number): void {
+    const tightMs = baseMs * TIGHT_RATIO;
+    this.#tightShare += (Number(ms < tightMs) - this.#tightShare) * SHARE_GAIN;
+    const isTightRare = this.#tightShare < 1 / 2;
+    if (ms <= baseMs || (isTightRare && ms < tightMs)) return;
+    // The minimum may date from before the base was known.
+    if (isTightRare && this.ms < tightMs) this.#periodStartedAt = -Infinity;
     const ageMs = now - this.#periodStartedAt;
     if (ageMs > PERIOD_MS) {
       this.ms = ageMs > 2 * PERIOD_MS ? MAX_BUDGET_MS : this.#periodMinMs;
@@ -19,5 +31,7 @@ export class Budget {
   }
 }
 
+const TIGHT_RATIO = 3;
+const SHARE_GAIN = 1 / 16;
 const PERIOD_MS = 1_000;
 const MAX_BUDGET_MS = 3_600_000;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The requests to one store that share a window and a queue.
 
+import type { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { withoutStackTrace } from "../../async/operation/rejections.ts";
 import type { Work } from "../../async/operation/work.ts";
@@ -11,6 +12,7 @@ import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import type { Flow, Sample } from "./flow.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
+import type { Attempt } from "./silence.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
 import { Window } from "./window.ts";
 
@@ -34,10 +36,11 @@ export interface AdmissionRequest {
 }
 
 /** A request's place in the window. */
-export class Permit implements Sample {
+export class Permit implements Sample, Attempt {
   readonly command: Descriptor<unknown, unknown>;
   readonly work: Work | undefined;
   readonly flow: Flow;
+  readonly timeoutMs: number;
   readonly sequence: number;
   readonly load: number;
   readonly flowLoad: number;
@@ -49,18 +52,24 @@ export class Permit implements Sample {
   isInChannel = false;
   #lane: Lane | undefined;
 
-  constructor(lane: Lane, { command, operation }: AdmissionRequest, flow: Flow, now: number) {
+  constructor(
+    lane: Lane,
+    { command, operation }: AdmissionRequest,
+    { flow, timeoutMs }: Attempt,
+    now: number,
+  ) {
     const { estimator } = lane;
     this.#lane = lane;
     this.command = command;
     this.work = operation.existingWork;
     this.flow = flow;
+    this.timeoutMs = timeoutMs;
     this.sequence = estimator.onSent(this.flow);
     this.load = estimator.inFlight;
     this.flowLoad = this.flow.inFlight;
     this.servedBefore = this.flow.totalServed;
     this.sentAt = now;
-    this.expiresAt = expiryOf(operation);
+    this.expiresAt = earlierDeadline(operation).at;
   }
 
   /** Frees the place, and learns from the response or error. Idempotent. */
@@ -76,22 +85,22 @@ export class Permit implements Sample {
   }
 }
 
-class WaitingRequest extends Waiter {
+class WaitingRequest extends Waiter implements Attempt {
   readonly request: AdmissionRequest;
   readonly flow: Flow;
+  readonly timeoutMs: number;
   permit: Permit | undefined;
 
-  constructor(request: AdmissionRequest, flow: Flow) {
+  constructor(request: AdmissionRequest, { flow, timeoutMs }: Attempt) {
     const { command, operation: { deadline, work }, priority, bytes } = request;
-    const { at: expiresAt, startedAt } = work.deadline !== undefined && work.deadline.at < deadline.at
-      ? work.deadline
-      : deadline;
+    const { at: expiresAt, startedAt } = earlierDeadline(request.operation);
     const rank = command.cost.endsLocks || (command.cost.writesData && work.hasLocks)
       ? RANKS.endsLocks
       : rankOf(priority);
     super({ rank, startedAt, expiresAt, signal: deadline.token, bytes });
     this.request = request;
     this.flow = flow;
+    this.timeoutMs = timeoutMs;
     this.isStarted = work.isStarted;
     this.roundTrips = work.roundTrips;
   }
@@ -134,23 +143,26 @@ export class Lane implements Outlet<WaitingRequest> {
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
     const { estimator, window, queue } = this;
     const { command, operation, operation: { existingWork: work }, attemptTimeoutMs, priority } = request;
-    const flow = estimator.flow(command, priority);
+    const attempt = this.#attemptOf(request);
+    const rank = rankOf(priority);
     if (work?.isTransaction === true) {
-      this.#transactions.onRequest(work, command, Math.max(0, estimator.baseMs - flow.base.ms), now);
+      this.#transactions.onRequest(work, command, Math.max(0, estimator.baseMs - attempt.flow.base.ms), now);
     }
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
-    window.onRequest(this.#budgetOf(request, Math.min(timeoutMs, attemptTimeoutMs)), queue.length, now);
+    const budgetMs = this.#budgetOf(request, Math.min(timeoutMs, attemptTimeoutMs));
+    window.onRequest(budgetMs, queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
-    const isLate = command.cost.writesData && now + this.#writeMs > expiryOf(operation);
-    const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(flow, now, timeoutMs) <= now;
-    const maySend = hasRoom || window.sendsAhead(flow, now) || (work?.reservations ?? 0) > 0;
-    return maySend ? this.#admit(request, flow, now) : undefined;
+    const isLate = command.cost.writesData && now + this.#writeMs > earlierDeadline(operation).at;
+    const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
+    const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
+      (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(rank), now));
+    return maySend ? this.#admit(request, attempt, now) : undefined;
   }
 
   /** Resolves to a permit, or to the error of a request that was not sent. */
   wait(request: AdmissionRequest, now: number): Promise<Permit | TikvError> {
     return new Promise((resolve) => {
-      const waiter = new WaitingRequest(request, this.estimator.flow(request.command, request.priority));
+      const waiter = new WaitingRequest(request, this.#attemptOf(request));
       const { maxWaitMs, operation: { work } } = request;
       const timer = maxWaitMs === undefined
         ? undefined
@@ -184,12 +196,12 @@ export class Lane implements Outlet<WaitingRequest> {
 
   nextPassAt(waiter: WaitingRequest, waitingSince: number, now: number): number {
     if (this.#isFutile(waiter, now)) return Infinity;
-    const { request, flow, queuedAt, expiresAt } = waiter;
+    const { request, queuedAt, expiresAt } = waiter;
     const timeLeftMs = Math.min(
       this.#transactions.timeoutPerRoundTripMs(request.operation),
       expiresAt - queuedAt,
     );
-    const at = this.window.nextSendAt(flow, waitingSince, timeLeftMs);
+    const at = this.window.nextSendAt(waiter, waitingSince, timeLeftMs);
     // The holder of the lock may be in the queue.
     const mayBeBlocked = at === Infinity && 2 * this.#lockRequests > this.estimator.inFlight;
     return mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : at;
@@ -218,7 +230,7 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   pass(waiter: WaitingRequest, now: number): void {
-    waiter.permit = this.#admit(waiter.request, waiter.flow, now);
+    waiter.permit = this.#admit(waiter.request, waiter, now);
   }
 
   error({ request }: Pick<WaitingRequest, "request">, kind: ErrorKind, reason?: string): RpcError {
@@ -235,6 +247,14 @@ export class Lane implements Outlet<WaitingRequest> {
     return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
   }
 
+  #attemptOf({ command, priority, operation, attemptTimeoutMs }: AdmissionRequest): Attempt {
+    const { at, startedAt } = earlierDeadline(operation);
+    return {
+      flow: this.estimator.flow(command, priority),
+      timeoutMs: Math.min(at - startedAt, attemptTimeoutMs),
+    };
+  }
+
   /** The latency that a request allows, given its time for this round trip. */
   #budgetOf({ command, priority }: AdmissionRequest, ms: number): number {
     if (rankOf(priority) === RANKS.high) return ms - Math.max(0, ms - this.estimator.baseMs) / 2;
@@ -243,11 +263,13 @@ export class Lane implements Outlet<WaitingRequest> {
 
   /**
    * Whether a call would time out, and delay others that would not. It is held and not rejected, because the latency
-   * may fall. A call whose timeout is below the base is sent, because holding it would only block the queue.
+   * may fall. A call with less than the budget is sent, because holding it would only block the queue.
    */
   #isFutile({ request, flow, isStarted, startedAt, expiresAt }: WaitingRequest, now: number): boolean {
-    const { estimator: { inFlight, latencyMs, sharedMs, baseMs }, window: { state } } = this;
-    if (state === "silent" || inFlight === 0 || expiresAt - startedAt <= baseMs) return false;
+    const { estimator: { inFlight, latencyMs, sharedMs, baseMs }, window: { state, budget } } = this;
+    if (state === "silent" || inFlight === 0 || expiresAt - startedAt + 1 < Math.max(baseMs, budget.ms)) {
+      return false;
+    }
     const leftMs = expiresAt - now;
     // Started work is at the head of the queue, so it is held only if it would be undetermined.
     if (isStarted) return state === "limited" && request.command.cost.writesData && leftMs < sharedMs;
@@ -264,7 +286,7 @@ export class Lane implements Outlet<WaitingRequest> {
     return baseMs + (Math.max(expectedMs, sharedMs, highestMs, baseMs) - baseMs) * WRITE_MARGIN;
   }
 
-  #admit(request: AdmissionRequest, flow: Flow, now: number): Permit {
+  #admit(request: AdmissionRequest, attempt: Attempt, now: number): Permit {
     const work = request.operation.existingWork;
     if (canWaitForLock(request.command)) {
       this.#lockRequests++;
@@ -272,8 +294,8 @@ export class Lane implements Outlet<WaitingRequest> {
     }
     if (work?.isTransaction === true && !work.isStarted) this.#deps.onTransaction();
     work?.start();
-    this.window.onSent(flow, now);
-    return new Permit(this, request, flow, now);
+    this.window.onSent(attempt, now);
+    return new Permit(this, request, attempt, now);
   }
 
   #onServed(permit: Permit, now: number): void {
@@ -308,9 +330,9 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 }
 
-/** When a call, or its transaction, times out. */
-function expiryOf({ deadline, existingWork: work }: Operation): number {
-  return Math.min(deadline.at, work?.deadline?.at ?? Infinity);
+/** The deadline of a call, or that of its transaction. */
+function earlierDeadline({ deadline, existingWork: work }: Operation): Pick<Deadline, "at" | "startedAt"> {
+  return work?.deadline !== undefined && work.deadline.at <= deadline.at ? work.deadline : deadline;
 }
 
 function canWaitForLock({ quirks }: Descriptor<unknown, unknown>): boolean {

@@ -193,6 +193,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.#settle(now);
   }
 
+  /** Whether a waiter goes before every request of this rank. */
+  outranks(rank: number): boolean {
+    return (this.#next()?.rank ?? rank) < rank;
+  }
+
   /** The waiters, and the rejected calls that would still be waiting if they had been sent. */
   demand(now: number): number {
     const { count, at, memoryMs } = this.#rejections;

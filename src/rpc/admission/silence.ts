@@ -6,6 +6,12 @@ import type { Flow, Sample } from "./flow.ts";
 
 export const MIN_OVERLOAD_REQUESTS = 8;
 
+export interface Attempt {
+  readonly flow: Flow;
+  /** The timeout of its call or transaction, or that of an attempt if it is shorter. */
+  readonly timeoutMs: number;
+}
+
 export class Silence {
   /** The flow that is silent now. */
   flow: Flow | undefined;
@@ -13,6 +19,8 @@ export class Silence {
   readonly #budget: Budget;
   /** When the latest request that timed out was sent. */
   #sentAt = 0;
+  /** The longest timeout that was too short in this silence. */
+  #timeoutMs = 0;
 
   constructor(budget: Budget) {
     this.#budget = budget;
@@ -27,17 +35,23 @@ export class Silence {
     return this.#sentAt - this.endedAt < this.#budget.ms * RELAPSE_BUDGETS;
   }
 
-  /** Whether served requests have overtaken the silent flow. Reads can stay fast while every write times out. */
-  spares({ sentAt, latencyMs }: Pick<Flow, "sentAt" | "latencyMs">): boolean {
-    return this.flow !== undefined && sentAt - latencyMs > this.#sentAt;
+  /**
+   * Whether the silence says nothing about a request. Reads can stay fast while every write times out, so each other
+   * flow may have a probe of its own. A slow store can also serve the calls that have more time.
+   */
+  spares({ flow, timeoutMs }: Attempt): boolean {
+    if (this.flow === undefined) return false;
+    if (timeoutMs > 2 * this.#timeoutMs) return true;
+    return (flow !== this.flow && flow.inFlight === 0) || this.#hasOvertaken(flow.sentAt, flow.latencyMs);
   }
 
   /** Records a timeout of a request that is not a straggler. Returns whether that starts or confirms a silence. */
-  onTimeout({ flow, sentAt }: Sample, now: number): boolean {
+  onTimeout({ flow, sentAt, timeoutMs }: Sample & Attempt, now: number): boolean {
     const { ms: budgetMs } = this.#budget;
     const hadTime = now - sentAt >= Math.max(budgetMs / 2, flow.latencyMs);
     if (!hadTime || now - flow.servedAt < budgetMs * SILENT_SHARE || sentAt < this.endedAt) return false;
     this.#sentAt = sentAt;
+    this.#timeoutMs = Math.max(timeoutMs, this.flow === undefined ? 0 : this.#timeoutMs);
     if (flow.inFlight < MIN_OVERLOAD_REQUESTS) return false;
     this.flow = flow;
     return true;
@@ -46,10 +60,14 @@ export class Silence {
   /** Records any response, even an error of the store. Returns whether that ends a silence. */
   onResponse({ flow, sentAt }: Sample, now: number): boolean {
     if (this.flow === undefined) return false;
-    if (flow !== this.flow && this.spares({ sentAt, latencyMs: now - sentAt })) return false;
+    if (flow !== this.flow && this.#hasOvertaken(sentAt, now - sentAt)) return false;
     this.flow = undefined;
     this.endedAt = now;
     return true;
+  }
+
+  #hasOvertaken(sentAt: number, latencyMs: number): boolean {
+    return sentAt - latencyMs > this.#sentAt;
   }
 }
 

@@ -5,15 +5,15 @@
 import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
-import type { Flow, Sample } from "./flow.ts";
+import type { Sample } from "./flow.ts";
 import { HEADROOM, Limit, NOISE } from "./limit.ts";
-import { MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
+import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
  * - `queued`: the store has a queue. It may grow, but stays below the budget.
  * - `limited`: the demand does not fit into the budget. The store's queue is kept near the target.
- * - `silent`: requests time out and none is served. Only probes are sent, except in the flows that are spared.
+ * - `silent`: requests time out and none is served. Only probes are sent, and the requests that it spares.
  */
 export type WindowState = "open" | "queued" | "limited" | "silent";
 
@@ -59,11 +59,11 @@ export class Window {
    * @param waitingSince since when requests have been waiting without interruption
    * @param timeLeftMs the time that the request's call has for this round trip
    */
-  nextSendAt(flow: Flow, waitingSince: number, timeLeftMs: number): number {
+  nextSendAt(attempt: Attempt, waitingSince: number, timeLeftMs: number): number {
     const { inFlight, latencyMs } = this.#estimator;
     const { state } = this;
     if (state === "silent") {
-      return this.#isSpared(flow)
+      return this.#isSpared(attempt)
         ? -Infinity
         : this.#sentAt + this.#silence.probeIntervalMs * WAITING_PROBE_DELAY;
     }
@@ -89,16 +89,14 @@ export class Window {
   }
 
   /** Whether a silent window sends a new request ahead of the waiters, which have less time left for a probe. */
-  sendsAhead(flow: Flow, now: number): boolean {
-    if (this.#silence.flow === undefined) return false;
-    return this.#isSpared(flow) || now >= this.#sentAt + this.#silence.probeIntervalMs;
+  sendsAhead(attempt: Attempt, mayProbe: boolean, now: number): boolean {
+    return this.#isSpared(attempt) || (mayProbe && now >= this.#sentAt + this.#silence.probeIntervalMs);
   }
 
   /** Records a new request, ahead of which `waiting` others wait in the client. */
   onRequest(budgetMs: number, waiting: number, now: number): void {
     const { baseMs, latencyMs } = this.#estimator;
-    // A request that would be late without any queue is no reason to shorten the queue.
-    if (budgetMs > baseMs) this.budget.add(budgetMs, now);
+    this.budget.add(budgetMs, baseMs, now);
     if (this.state === "open" || waiting > 0) return;
     if ((this.#silence.flow ?? this.#estimator).inFlight >= MIN_OVERLOAD_REQUESTS) return;
     if (now - this.#confirmedAt <= QUIET_MS + Math.min(latencyMs, this.budget.ms)) return;
@@ -113,8 +111,8 @@ export class Window {
     this.#confirmedAt = now;
   }
 
-  onSent(flow: Flow, now: number): void {
-    if (!this.#silence.spares(flow)) this.#sentAt = now;
+  onSent(attempt: Attempt, now: number): void {
+    if (!this.#silence.spares(attempt)) this.#sentAt = now;
   }
 
   /** Records any response, even an error of the store. */
@@ -129,7 +127,7 @@ export class Window {
   }
 
   /** Records a request that timed out and is not a straggler. */
-  onTimeout(sample: Sample, now: number): void {
+  onTimeout(sample: Sample & Attempt, now: number): void {
     if (!this.#silence.onTimeout(sample, now)) return;
     this.#confirmedAt = now;
     // A store that had a queue, or that goes silent whenever it gets the load, is overloaded and not frozen.
@@ -193,10 +191,12 @@ export class Window {
     this.#limit = undefined;
   }
 
-  /** Whether a flow has room beside the silent one. */
-  #isSpared(flow: Flow): boolean {
-    const inFlight = this.#estimator.inFlight - (this.#silence.flow?.inFlight ?? 0);
-    return this.#silence.spares(flow) && (this.#limit === undefined || inFlight < this.size);
+  /** Whether a request has room beside the silent flow. */
+  #isSpared(attempt: Attempt): boolean {
+    const { flow } = this.#silence;
+    if (flow === undefined || !this.#silence.spares(attempt)) return false;
+    if (this.#limit === undefined || !this.#hasQueue) return true;
+    return this.#estimator.inFlight - (attempt.flow === flow ? 0 : flow.inFlight) < this.size;
   }
 
   /** The requests that the store can serve within the budget. */

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+// Calls that time out on a store without a queue must not hold up the client's other calls. In virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { countOutcomes, offerLoad } from "../../helpers/offered_load.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+
+const SLOW = { timeout: 300_000 };
+
+test("a transaction keeps its lock and commits while all reads time out", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 1_000 });
+    const other = await fixture.open({ timeoutMs: 1_000 });
+    const holder = await client.begin({ mode: "pessimistic" });
+    await holder.getForUpdate("held");
+    holder.put("held", "value");
+    fixture.cluster.faults.add({ method: "KvGet" }, { type: "delay", ms: 1_500 });
+    const reads = offerLoad(fixture, [[50, 36]], (index) => client.transaction((txn) => txn.get(`${index}`)));
+    // Without heartbeats, the lock would have expired by now.
+    await fixture.sleep(30_000);
+    await assert.rejects(other.transaction((txn) => txn.getForUpdate("held"), { mode: "pessimistic" }));
+    await holder.commit();
+    assert.equal(countOutcomes(await reads)["ok"], undefined);
+  }, { stores: 1 });
+});
+
+test("reads that start while all writes time out succeed", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 1_000 });
+    fixture.cluster.faults.add({ method: "KvPrewrite" }, { type: "delay", ms: 2_000 });
+    const writes = offerLoad(
+      fixture,
+      [[100, 8]],
+      (index) => client.transaction((txn) => txn.put(`${index}`, "value")),
+    );
+    await fixture.sleep(2_003);
+    const reads = await offerLoad(fixture, [[10, 5]], () => client.transaction((txn) => txn.get("key")));
+    assert.deepEqual(countOutcomes(reads), { ok: reads.length });
+    await writes;
+  }, { stores: 1 });
+});
+
+test("calls with a long timeout succeed on a store that is too slow for all others", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 500 });
+    await client.raw.put("first", "value");
+    fixture.cluster.faults.add({ method: "RawPut" }, { type: "delay", ms: 800 });
+    const short = offerLoad(fixture, [[50, 15]], () => client.raw.put("short", "value"));
+    await fixture.sleep(2_000);
+    const long = await offerLoad(
+      fixture,
+      [[10, 1]],
+      () => client.raw.put("long", "value", { timeoutMs: 10_000 }),
+    );
+    assert.deepEqual(countOutcomes(long), { ok: long.length });
+    await short;
+  }, { stores: 1 });
+});
+
+for (const priority of ["normal", "high"] as const) {
+  test(
+    `a few ${priority} calls with a timeout near a varying latency do not limit the others`,
+    SLOW,
+    async () => {
+      await withVirtualCluster(async (fixture) => {
+        const client = await fixture.open({ timeoutMs: 3_000 });
+        let reads = 0;
+        fixture.cluster.faults.add({ method: "KvGet" }, {
+          type: "delay",
+          get ms(): number {
+            return 100 + reads++ * 137 % 300;
+          },
+        });
+        const [, long] = await Promise.all([
+          offerLoad(
+            fixture,
+            [[20, 8]],
+            () => client.transaction((txn) => txn.get("key"), { timeoutMs: 250, priority }),
+          ),
+          offerLoad(fixture, [[200, 8]], (index) => client.transaction((txn) => txn.get(`${index}`))),
+        ]);
+        assert.deepEqual(countOutcomes(long), { ok: long.length });
+      }, { stores: 1 });
+    },
+  );
+}
