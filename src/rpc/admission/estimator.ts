@@ -53,9 +53,9 @@ export class Estimator {
 
   /** TiKV queues reads apart from writes, and by priority. Writes of data wait for Raft, and most locks do not. */
   flow({ isWrite, cost: { writesData } }: Descriptor<unknown, unknown>, priority = 0): Flow {
-    const flow = this.#flows[priority * 3 + (writesData ? 1 : isWrite ? 2 : 0)] ??= new Flow(
-      isWrite && !writesData,
-    );
+    const hasLockWaits = isWrite && !writesData;
+    const index = priority * 3 + (hasLockWaits ? 2 : writesData ? 1 : 0);
+    const flow = this.#flows[index] ??= new Flow(hasLockWaits);
     if (writesData) flow.lockFlow ??= this.#flows[priority * 3 + 2];
     return flow;
   }

@@ -149,7 +149,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.#transactions.onRequest(work, command, Math.max(0, estimator.baseMs - attempt.flow.base.ms), now);
     }
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
-    const budgetMs = this.#budgetOf(request, Math.min(timeoutMs, attemptTimeoutMs));
+    const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
     window.onRequest(budgetMs, queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData && now + this.#writeMs > earlierDeadline(operation).at;
@@ -256,8 +256,8 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   /** The latency that a request allows, given its time for this round trip. */
-  #budgetOf({ command, priority }: AdmissionRequest, ms: number): number {
-    if (rankOf(priority) === RANKS.high) return ms - Math.max(0, ms - this.estimator.baseMs) / 2;
+  #budgetOf(command: Descriptor<unknown, unknown>, rank: number, ms: number): number {
+    if (rank === RANKS.high) return ms - Math.max(0, ms - this.estimator.baseMs) / 2;
     return command.isWrite ? ms * WRITE_SHARE : ms;
   }
 

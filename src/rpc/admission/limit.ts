@@ -11,7 +11,7 @@ export const HEADROOM = 1.3;
 export class Limit {
   /** The maximum of the estimator's rate. It decays only while the latency exceeds the target. */
   rate: number;
-  /** Whether the latency has fallen under this limit, as it does in an overload but not after a latency step. */
+  /** Whether the latency has fallen since this limit began, as it does in an overload but not after a latency step. */
   isEffective = false;
   readonly #estimator: Estimator;
   readonly #budget: Budget;

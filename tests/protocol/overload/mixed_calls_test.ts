@@ -3,6 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { rejectsKind } from "../../helpers/error_kind.ts";
 import { countOutcomes, offerLoad } from "../../helpers/offered_load.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
@@ -19,7 +20,10 @@ test("a transaction keeps its lock and commits while all reads time out", SLOW, 
     const reads = offerLoad(fixture, [[50, 36]], (index) => client.transaction((txn) => txn.get(`${index}`)));
     // Without heartbeats, the lock would have expired by now.
     await fixture.sleep(30_000);
-    await assert.rejects(other.transaction((txn) => txn.getForUpdate("held"), { mode: "pessimistic" }));
+    await rejectsKind(
+      other.transaction((txn) => txn.getForUpdate("held"), { mode: "pessimistic" }),
+      "timeout",
+    );
     await holder.commit();
     assert.equal(countOutcomes(await reads)["ok"], undefined);
   }, { stores: 1 });
