@@ -10,7 +10,7 @@ import { CallLimit } from "../async/operation/call_limit.ts";
 import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { Canceler } from "../async/sync/canceler.ts";
 import { SharedTimers } from "../async/time/shared_timers.ts";
-import { BurstLimiter } from "../async/time/time_slice.ts";
+import { BurstLimiter } from "../async/time/burst_limiter.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import { loadEnabledKeyspace } from "../pd/api/keyspaces.ts";
@@ -293,7 +293,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
   });
 
   const closing = new Canceler(() => new TikvError("closed", "The client was closed"));
-  const sessionBase = { settings, closing: closing.signal, running, limiter };
+  const sessionBase = { settings, closing: closing.signal, running, limiter, callQueue: admission.callQueue };
 
   const sharedByKeyspace = () => getSharedMetadata(transport, core, `${settings.apiVersion} ${keyspace?.id}`);
   let needsPrefetch = prefetches;

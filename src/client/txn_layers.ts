@@ -3,7 +3,7 @@
 import { Background } from "../async/operation/background.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { SharedTimers } from "../async/time/shared_timers.ts";
-import { BurstLimiter } from "../async/time/time_slice.ts";
+import type { BurstLimiter } from "../async/time/burst_limiter.ts";
 import type { PdService } from "../pd/service.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
@@ -18,6 +18,7 @@ import { SafePointCache, type SharedSafePoint } from "../txn/snapshot/safe_point
 import { SafeTsCache, type SafeTsOptions, StaleTsProvider } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsDependencies } from "../txn/transactions.ts";
 import type { TxnCoreLayers } from "../admin/context.ts";
+import type { CallQueue } from "../rpc/admission/call_queue.ts";
 import type { StartQueue } from "../rpc/admission/start_queue.ts";
 import { createRegionSplitter } from "../admin/region_splitter.ts";
 
@@ -26,7 +27,21 @@ export type SafeTsStores = Pick<SafeTsOptions, "stores" | "load">;
 
 /** Creates the shared components. `routing` must use transactional key encoding. */
 export function createTxnLayers(
-  { settings, pd, routing, stores, targets, closing, running, limiter, onUse, shared, pipelining, starts }: {
+  {
+    settings,
+    pd,
+    routing,
+    stores,
+    targets,
+    closing,
+    running,
+    limiter,
+    callQueue,
+    onUse,
+    shared,
+    pipelining,
+    starts,
+  }: {
     readonly settings: Settings;
     readonly pd: PdService;
     readonly routing: Routing & { readonly regions: RegionCache };
@@ -35,6 +50,7 @@ export function createTxnLayers(
     readonly closing: AbortSignal;
     readonly running: InFlightCalls;
     readonly limiter: BurstLimiter;
+    readonly callQueue: CallQueue;
     readonly starts: StartQueue | undefined;
     readonly onUse: () => void;
     readonly shared: SharedSafePoint;
@@ -72,7 +88,7 @@ export function createTxnLayers(
       running,
       limiter,
       starts,
-      startLimiter: new BurstLimiter(environment.clock),
+      callQueue,
       onUse,
       oracle: clock,
       background,

@@ -99,9 +99,12 @@ export type ClientEvent =
   | {
     /** The state of a store's admission control. Emitted about ten times a second while requests wait. */
     readonly type: "admission";
-    /** Empty for the transactions that wait to start, whose stores are not known yet. */
+    /** Empty for the calls that wait to start, whose stores are not known yet. */
     readonly address: string;
-    /** `writes` also has the reads of transactions. */
+    /**
+     * `writes` also has the reads of transactions. Without an address, `writes` has the transactions that wait for
+     * the stores, and `reads` has the calls of any kind that wait for CPU time.
+     */
     readonly lane: "reads" | "writes";
     /** How many requests may be in flight; undefined if the store is not congested. */
     readonly window: number | undefined;

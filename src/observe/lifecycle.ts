@@ -11,10 +11,11 @@ import type { Tracing } from "../async/operation/tracing.ts";
 import type { Work } from "../async/operation/work.ts";
 import { anySignal } from "../async/sync/abort.ts";
 import { Deadline } from "../async/time/deadline.ts";
-import type { BurstLimiter } from "../async/time/time_slice.ts";
+import type { BurstLimiter } from "../async/time/burst_limiter.ts";
 import { checkSignal, checkTimeout } from "../config/checks.ts";
 import type { Settings } from "../config/settings.ts";
 import { type ErrorKind, kindOf, TikvError, withContext } from "../errors.ts";
+import { HIGH_PRIORITY } from "../rpc/commands/context.ts";
 import type { CallOptions } from "../types.ts";
 import { type ChannelMessage, TRACING_CHANNELS, type TracingChannel } from "./channels.ts";
 import { noopObserver } from "./events.ts";
@@ -25,6 +26,8 @@ export interface CallEnvironment {
   /** Aborted when the client is closed, with a `closed` error as the reason. */
   readonly closing?: AbortSignal | undefined;
   readonly running?: InFlightCalls | undefined;
+  /** Paces new calls. Those that continue other work pass the limiter instead, so they never wait behind new ones. */
+  readonly callQueue?: CallPacer | undefined;
   readonly limiter?: BurstLimiter | undefined;
   /** Whether calls belong to work that was already admitted, and so may run while the client drains. */
   readonly isAdmitted?: boolean | undefined;
@@ -40,6 +43,14 @@ export interface CallEnvironment {
   readonly spanFor?: ((name: string) => SpanWrapper | undefined) | undefined;
 }
 
+/** See `rpc/admission/call_queue.ts`. */
+export interface CallPacer extends Pick<BurstLimiter, "enter" | "onResponse"> {
+  readonly isBehind: boolean;
+  refuse(name: string, timeoutMs: number, priority: number | undefined): TikvError | undefined;
+  onSucceeded(deadline: Deadline, begunAt: number): void;
+  wait(name: string, deadline: Deadline, priority: number | undefined): Promise<void>;
+}
+
 export interface OperationInit {
   /** The operation name, such as `"raw.get"`. */
   readonly name: string;
@@ -50,8 +61,12 @@ export interface OperationInit {
   readonly work?: Work | undefined;
   /** Whether the call runs even at `maxPendingCalls`: a readiness probe, or a later page of a scan. */
   readonly isExempt?: boolean | undefined;
+  /** The `CommandPri` of the call's requests. */
+  readonly priority?: number | undefined;
   /** Delays the call within its timeout. */
-  readonly gate?: ((deadline: Deadline) => Promise<void> | undefined) | undefined;
+  readonly gate?:
+    | { enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined }
+    | undefined;
   /**
    * Set if the call loads a page of a scan, to the reason with which the scan cancels it. A canceled page is not a
    * failed call. A page may be prefetched, so its error gets the caller's frames only when the scan throws it.
@@ -83,11 +98,14 @@ export class PublicCall {
   readonly #defaults: CallOptions;
   readonly #work: Work | undefined;
   readonly #isExempt: boolean;
+  readonly #priority: number | undefined;
   readonly #gate: OperationInit["gate"];
   readonly #pageCancelReason: unknown;
   /** Undefined unless the call emits events. */
   #startedAt: number | undefined;
   #operation: Operation | undefined;
+  /** When the operation began, if the call queue was behind. */
+  #begunAt: number | undefined;
   /** Present if the call may emit `slow-call`. */
   readonly #times: LatencyBreakdown | undefined;
   #error: ErrorKind | "other" | undefined;
@@ -101,6 +119,7 @@ export class PublicCall {
     this.#defaults = start.defaults;
     this.#work = start.work;
     this.#isExempt = start.isExempt === true;
+    this.#priority = start.priority;
     this.#gate = start.gate;
     this.#pageCancelReason = start.pageCancelReason;
     const { observe, slowCallMs, environment } = client.settings;
@@ -121,7 +140,7 @@ export class PublicCall {
       return Promise.reject(withContext(error, { operation: this.#name }));
     }
     const limit = transaction === undefined && isInternal !== true ? running?.limit : undefined;
-    const refusal = limit?.enter(this.#name, this.#isExempt);
+    const refusal = limit && this.#enter(limit);
     if (limit === undefined || refusal === undefined) {
       this.#limit = limit;
       running?.enter();
@@ -136,11 +155,14 @@ export class PublicCall {
   async run<T>(work: (operation: Operation) => Promise<T>): Promise<T> {
     const client = this.#client;
     try {
-      const delay = client.limiter?.enter();
+      const queue = this.#queue?.isBehind === true ? this.#queue : undefined;
+      const delay = queue === undefined ? this.pacer?.enter() : undefined;
       if (delay !== undefined) await delay;
       const deadline = this.startTimeout();
       // Wait before the operation exists, which saves memory for each of many waiting calls.
-      const turn = this.#gate?.(deadline);
+      const turn = queue === undefined
+        ? this.#gate?.enter(deadline, this.#priority)
+        : this.#waitIn(queue, deadline);
       const runInSpan = client.spanFor === undefined
         ? spanFor(client, this.#name)
         : client.spanFor(this.#name);
@@ -156,6 +178,11 @@ export class PublicCall {
     }
   }
 
+  /** What delays the call if it is the excess of a burst. */
+  get pacer(): Pick<BurstLimiter, "enter" | "onResponse"> | undefined {
+    return this.#queue ?? this.#client.limiter;
+  }
+
   /** Whether the call has failed with `overloaded`. Its rejection must then wait for `Rejections.nextTurn()`. */
   get isOverloaded(): boolean {
     return this.#error === "overloaded";
@@ -169,6 +196,7 @@ export class PublicCall {
   begin(deadline: Deadline): Operation {
     const client = this.#client;
     this.#times?.addStep("turn", this.#elapsedMs());
+    if (this.#queue?.isBehind === true) this.#begunAt = deadline.clock.now();
     const times = this.#times ?? client.times;
     return this.#operation = createOperation(client, this.#name, deadline, this.#work, times);
   }
@@ -183,9 +211,32 @@ export class PublicCall {
   }
 
   leave(): void {
+    if (this.#error === undefined) this.#onSucceeded();
     this.#limit?.leave();
     this.#client.running?.leave();
     this.#emit();
+  }
+
+  #enter(limit: CallLimit): TikvError | undefined {
+    const { callQueue, settings } = this.#client;
+    const timeoutMs = this.#options?.timeoutMs ?? this.#defaults.timeoutMs ?? settings.timeoutMs;
+    const refusal = this.#isExempt ? undefined : callQueue?.refuse(this.#name, timeoutMs, this.#priority);
+    return refusal ?? limit.enter(this.#name, this.#isExempt, this.#priority === HIGH_PRIORITY);
+  }
+
+  #onSucceeded(): void {
+    this.pacer?.onResponse();
+    if (this.#begunAt === undefined || this.#operation === undefined) return;
+    this.#queue?.onSucceeded(this.#operation.deadline, this.#begunAt);
+  }
+
+  get #queue(): CallPacer | undefined {
+    return this.#limit === undefined || this.#isExempt ? undefined : this.#client.callQueue;
+  }
+
+  #waitIn(queue: CallPacer, deadline: Deadline): Promise<void> {
+    const turn = queue.wait(this.#name, deadline, this.#priority);
+    return this.#gate === undefined ? turn : turn.then(() => this.#gate?.enter(deadline, this.#priority));
   }
 
   /** Converts the error inside the span, so that the span records the error that the caller receives. */

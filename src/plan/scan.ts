@@ -61,7 +61,7 @@ type PageEntry = Entry<Uint8Array, Uint8Array | undefined>;
 /** Loads each page as a separate call, with its own timeout, span and events. */
 export function createScanContext(
   session: Session,
-  { name, options, defaults }: OperationInit,
+  { name, options, defaults, priority }: OperationInit,
   timing?: PageTiming,
 ): ScanContext {
   const { timeoutMs } = options ?? {};
@@ -79,6 +79,7 @@ export function createScanContext(
         options: { timeoutMs },
         defaults: { ...defaults, signal },
         work,
+        priority,
         isExempt: pages++ > 0,
         pageCancelReason: EARLY_CLOSE_REASON,
       }, load),

@@ -19,10 +19,10 @@ import type { RawScope } from "./scope.ts";
 
 const OPERATION_NAME = "raw.get";
 
-/** Whether no observer, tracer or resource group wraps the call. */
+/** Whether no observer, tracer or resource group wraps the call, and it need not wait in the call queue. */
 export function canGetDirectly(session: Session): boolean {
   return session.settings.observe === noopObserver && session.routing.sender instanceof RegionSender &&
-    spanFor(session, OPERATION_NAME) === undefined;
+    spanFor(session, OPERATION_NAME) === undefined && session.callQueue?.isBehind !== true;
 }
 
 /** Requires {@linkcode canGetDirectly}. */
@@ -52,11 +52,11 @@ async function runGet<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   codec: EntryCodec<K, V>,
   inputKey: KeyIn<K>,
 ): Promise<ValueOut<V> | undefined> {
-  const { routing, limiter, running } = scope.session;
+  const { routing, running } = scope.session;
   const sender = routing.sender as RegionSender;
   let value: Uint8Array | undefined;
   try {
-    const delay = limiter?.enter();
+    const delay = call.pacer?.enter();
     if (delay !== undefined) await delay;
     const operation = call.begin(call.startTimeout());
     const request = createGetRequest(scope, key);

@@ -3,7 +3,6 @@
 import type { Background } from "../async/operation/background.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import type { Timers } from "../async/time/shared_timers.ts";
-import type { BurstLimiter } from "../async/time/time_slice.ts";
 import type { Settings } from "../config/settings.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Routing, Session } from "../plan/dispatch.ts";
@@ -61,8 +60,6 @@ export interface ProtocolSession {
 export interface TxnSession extends Session, Omit<ProtocolSession, keyof Session> {
   /** Delays `transaction()` calls during an overload. */
   readonly starts?: StartQueue | undefined;
-  /** Paces a burst of `transaction()` calls. */
-  readonly startLimiter?: BurstLimiter | undefined;
   /** All stores, for BroadcastTxnStatus. */
   readonly stores?: StoreTargets | undefined;
   /** Schedules the transactions of this client that have conflicted. */

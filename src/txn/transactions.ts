@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Deadline } from "../async/time/deadline.ts";
 import { NO_PRETENURE } from "../bytes/pretenure.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import type { CallOptions } from "../types.ts";
@@ -28,8 +27,6 @@ export class Transactions implements TransactionHost {
   readonly defaults: CallOptions;
   readonly session: TxnSession;
   readonly contention: ClientContention;
-  /** The session for `transaction()`. In a burst, the calls of those that have started must not wait behind the rest. */
-  readonly #startSession: TxnSession;
   readonly #settings: SettingsCache<TransactionOptions, RetriedSettings>;
 
   constructor(dependencies: TransactionsDependencies, defaults: CallOptions) {
@@ -38,7 +35,6 @@ export class Transactions implements TransactionHost {
     this.defaults = defaults;
     // Each transaction sets `times` and `work` in a copy, which is cheaper if it adds no property.
     this.session = { ...admittedSession(session), times: undefined, work: undefined };
-    this.#startSession = { ...session, limiter: session.startLimiter };
     this.contention = session.contention ?? new ClientContention(session.settings.environment.clock);
     this.#settings = new SettingsCache((options) => this.#firstAttemptSettings(options));
   }
@@ -52,7 +48,12 @@ export class Transactions implements TransactionHost {
     // defaults.
     const core = await runOperation(
       session,
-      { name: "begin", options: { timeoutMs, signal: options.signal }, defaults: this.defaults },
+      {
+        name: "begin",
+        options: { timeoutMs, signal: options.signal },
+        defaults: this.defaults,
+        priority: settings.context?.priority,
+      },
       (operation) => beginTransaction(this, { settings, onBegun: (core) => core }, operation),
     );
     const handle = {};
@@ -68,11 +69,11 @@ export class Transactions implements TransactionHost {
     const call = timeoutMs === undefined && signal === undefined
       ? undefined
       : { ...NO_PRETENURE, timeoutMs, signal };
-    const gate = (deadline: Deadline): Promise<void> | undefined =>
-      this.session.starts?.enter(deadline, settings.context?.priority);
+    const { session } = this.dependencies;
+    const priority = settings.context?.priority;
     return runOperation(
-      this.#startSession,
-      { name: "transaction", options: call, defaults: this.defaults, gate },
+      session,
+      { name: "transaction", options: call, defaults: this.defaults, priority, gate: session.starts },
       (operation) => runTransaction(body, new Attempts(this, settings), operation),
     );
   }

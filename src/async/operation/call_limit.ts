@@ -40,9 +40,9 @@ export class CallLimit {
   }
 
   /** Counts a call until `leave()`, or returns its error if there is no room. */
-  enter(name: string, isExempt: boolean): TikvError | undefined {
+  enter(name: string, isExempt: boolean, isHighPriority = false): TikvError | undefined {
     const { clock, maxPendingCalls: max, onRejected } = this.#options;
-    if (!isExempt && this.#pending - this.#burstSize >= max && !this.#evict()) {
+    if (!isExempt && this.#pending - this.#burstSize >= max && !this.#evict(isHighPriority)) {
       const message = `Cannot run ${name}: the client has reached "maxPendingCalls" (${max})`;
       const error = this.rejections.createError(message, { operation: name });
       onRejected(error);
@@ -77,7 +77,9 @@ export class CallLimit {
     throw error;
   }
 
-  #evict(): boolean {
+  #evict(isHighPriority: boolean): boolean {
+    // Refusing the new call takes less CPU time, which is short if the rejections are behind.
+    if (this.rejections.limiter.hasBacklog && !isHighPriority) return false;
     let longest: Evictable | undefined;
     for (const queue of this.queues) if (queue.length > (longest?.length ?? 0)) longest = queue;
     return longest?.evict() === true;

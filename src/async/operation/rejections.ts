@@ -3,17 +3,23 @@
 // Most of that would go to stack traces: Deno captures one for every `throw`, too.
 
 import { type ErrorContext, TikvError } from "../../errors.ts";
+import { BurstLimiter } from "../time/burst_limiter.ts";
 import type { Clock } from "../time/clock.ts";
 import { markForCallerFrames } from "./caller_frames.ts";
 
 /** Creates `overloaded` errors, and delays them until the next event loop turn. */
 export class Rejections {
+  /** Paces the failure of waiters, thousands of which can be late at once. */
+  readonly limiter: BurstLimiter;
   readonly #clock: Clock;
   #nextTurn: Promise<void> | undefined;
+  /** The errors of the current period, and its start. */
   #count = 0;
+  #countedSince = -Infinity;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.limiter = new BurstLimiter(clock);
   }
 
   /** Otherwise, callers that retry at once would keep the event loop from finishing the pending calls. */
@@ -22,14 +28,17 @@ export class Rejections {
       this.#clock.turn === undefined ? resolve() : this.#clock.turn(resolve)
     ).then(() => {
       this.#nextTurn = undefined;
-      this.#count = 0;
     });
   }
 
-  /** Counts an error, and returns whether it is one of the few in this turn that get a stack trace. */
+  /** Counts an error, and returns whether it is one of the few in this period that get a stack trace. */
   takeStackTrace(): boolean {
-    void this.nextTurn();
-    return this.#count++ < STACK_TRACES_PER_TURN;
+    const now = this.#clock.now();
+    if (now - this.#countedSince >= PERIOD_MS) {
+      this.#countedSince = now;
+      this.#count = 0;
+    }
+    return this.#count++ < STACK_TRACES_PER_PERIOD;
   }
 
   createError(message: string, context: ErrorContext): TikvError {
@@ -49,12 +58,16 @@ export class Rejections {
 /** Creates an error whose stack has no frames. `Reflect.set()` does not throw if `Error` is frozen. */
 export function withoutStackTrace<E extends Error>(create: () => E): E {
   const limit: unknown = Reflect.get(Error, "stackTraceLimit");
-  Reflect.set(Error, "stackTraceLimit", 0);
+  // With a limit of 0, Deno would still walk the stack twice.
+  Reflect.set(Error, "stackTraceLimit", undefined);
   try {
-    return create();
+    const error = create();
+    error.stack = `${error.name}: ${error.message}`;
+    return error;
   } finally {
     Reflect.set(Error, "stackTraceLimit", limit);
   }
 }
 
-const STACK_TRACES_PER_TURN = 16;
+const STACK_TRACES_PER_PERIOD = 16;
+const PERIOD_MS = 100;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Clock, microtask } from "./clock.ts";
+import type { Clock } from "./clock.ts";
 
 /**
  * Splits CPU-bound work into time slices, so that it does not block the event loop. On a fake clock, the work
@@ -86,46 +86,6 @@ function containsBytes(item: unknown): boolean {
   const { key, value } = item as { readonly key?: unknown; readonly value?: unknown };
   return ArrayBuffer.isView(item) || ArrayBuffer.isView(key) || ArrayBuffer.isView(value);
 }
-
-/**
- * Admission control for bursts. Sequential calls pass immediately; in a large burst, the excess is admitted
- * in later event loop turns, in FIFO order. Otherwise, starting ten thousand calls would block all I/O,
- * including the responses to the first of them. Disabled on a fake clock.
- */
-export class BurstLimiter {
-  readonly #clock: Clock;
-  readonly #waiters: (() => void)[] = [];
-  /** Calls since the last microtask checkpoint. */
-  #burstSize = 0;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  /** Returns a promise only if the caller must wait. */
-  enter(): Promise<void> | undefined {
-    if (this.#clock.turn === undefined) return undefined;
-    if (this.#burstSize++ === 0) microtask(this.#endBurst);
-    if (this.#burstSize <= MAX_BURST && this.#waiters.length === 0) return undefined;
-    if (this.#waiters.length === 0) this.#clock.turn(this.#admit);
-    return new Promise(this.#enqueue);
-  }
-
-  readonly #enqueue = (resolve: () => void): void => void this.#waiters.push(resolve);
-  readonly #endBurst = (): void => void (this.#burstSize = 0);
-
-  readonly #admit = (): void => {
-    for (const resolve of this.#waiters.splice(0, MAX_ADMITTED_PER_TICK)) resolve();
-    if (this.#waiters.length > 0) this.#clock.turn?.(this.#admit);
-  };
-}
-
-/**
- * Calls admitted per burst without delay. Few programs exceed this number, and starting that many calls takes
- * a few milliseconds.
- */
-const MAX_BURST = 1_024;
-const MAX_ADMITTED_PER_TICK = 512;
 
 /** Short enough to keep the event loop responsive, and much longer than the cost of yielding. */
 const SLICE_MS = 4;

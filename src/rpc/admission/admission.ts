@@ -5,11 +5,13 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
+import { CallQueue } from "./call_queue.ts";
 import { type AdmissionRequest, Lane, type LaneDeps } from "./lane.ts";
 import type { QueueDeps } from "./queue.ts";
 import { StartQueue } from "./start_queue.ts";
 
 export class Admission {
+  readonly callQueue: CallQueue;
   readonly starts: StartQueue;
   /** The stores that the client knows of, including those that it has sent nothing. */
   knownStores: { readonly size: number } | undefined;
@@ -17,16 +19,18 @@ export class Admission {
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
   constructor(deps: QueueDeps) {
+    this.callQueue = new CallQueue(deps);
     this.starts = new StartQueue({
       ...deps,
-      isEveryStoreShedding: () => this.#isEveryStoreShedding(),
+      isEveryLane: (matches) => this.#isEveryLane(matches),
       transactionMs: () => this.#transactionMs(),
     });
     this.#deps = {
       ...deps,
       onTransaction: () => this.starts.onAdmitted(),
-      starts: this.starts.queue,
-      shareOfStarts: ({ labels }) => labels.lane === "writes" ? 1 / this.#stores.size : 0,
+      waitingBefore: (lane) => this.#shareOf(lane, this.callQueue.queue.length, this.starts.queue.length),
+      demandBefore: (lane, now) =>
+        this.#shareOf(lane, this.callQueue.queue.demand(now), this.starts.queue.demand(now)),
     };
   }
 
@@ -78,14 +82,20 @@ export class Admission {
     if (lanes?.reads.isIdle && lanes.writes.isIdle) this.#stores.delete(address);
   }
 
-  /** Fails the waiting transactions and requests. */
+  /** Fails the waiting calls and requests. */
   close(): void {
     const lanes = [...this.#stores.values()].flatMap(({ reads, writes }) => [reads, writes]);
-    for (const { queue } of [this.starts, ...lanes]) queue.failAll("closed", "the client is closed");
+    for (const { queue } of [this.callQueue, this.starts, ...lanes]) {
+      queue.failAll("closed", "the client is closed");
+    }
   }
 
-  #isEveryStoreShedding(): boolean {
-    for (const { writes } of this.#stores.values()) if (!writes.isShedding) return false;
+  #shareOf({ labels }: Lane, calls: number, transactions: number): number {
+    return (calls + (labels.lane === "writes" ? transactions : 0)) / this.#stores.size;
+  }
+
+  #isEveryLane(matches: (lane: Lane) => boolean): boolean {
+    for (const { writes } of this.#stores.values()) if (!matches(writes)) return false;
     return this.#stores.size >= Math.max(1, this.knownStores?.size ?? 0);
   }
 

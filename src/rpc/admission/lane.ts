@@ -19,9 +19,9 @@ import { Window } from "./window.ts";
 export interface LaneDeps extends QueueDeps {
   /** Called when a transaction sends its first request. */
   readonly onTransaction: () => void;
-  /** The transactions that wait to start, and the share of them that a lane can expect. */
-  readonly starts: Pick<AdmissionQueue<Waiter>, "length" | "demand">;
-  readonly shareOfStarts: (lane: Lane) => number;
+  /** The part of the length and the demand of the call queue and the start queue that a lane can expect. */
+  readonly waitingBefore: (lane: Lane) => number;
+  readonly demandBefore: (lane: Lane, now: number) => number;
 }
 
 export interface AdmissionRequest {
@@ -209,7 +209,7 @@ export class Lane implements Outlet<WaitingRequest> {
 
   drainMs(count: number): number {
     if (this.window.state !== "limited") return 0;
-    const calls = count + this.#deps.starts.length * this.#deps.shareOfStarts(this);
+    const calls = count + this.#deps.waitingBefore(this);
     return calls * this.#transactions.roundTrips / this.estimator.drainRate;
   }
 
@@ -303,7 +303,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (permit.work?.isTransaction === true) permit.work.idleSince = now;
     if (permit.flow.isStraggler(permit)) return;
     if (estimator.onServed(permit, now)) {
-      const demand = queue.demand(now) + this.#deps.starts.demand(now) * this.#deps.shareOfStarts(this);
+      const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
       window.onInterval({ demand, isShedding: this.isShedding || queue.hasRejected(now) }, now);
     }
     window.onServed(permit, now);

@@ -198,6 +198,14 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     return (this.#next()?.rank ?? rank) < rank;
   }
 
+  /** The waiters of this rank and of those that go before it. */
+  lengthUpTo(rank: number): number {
+    return this.#ranks.reduce(
+      (sum, { fresh, started }, index) => index > rank ? sum : sum + fresh.size + started.size,
+      0,
+    );
+  }
+
   /** The waiters, and the rejected calls that would still be waiting if they had been sent. */
   demand(now: number): number {
     const { count, at, memoryMs } = this.#rejections;
@@ -207,6 +215,16 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** Whether a waiter was rejected recently. That keeps the queue shedding, so that its order is stable. */
   hasRejected(now: number): boolean {
     return now - this.#rejections.at < 2 * this.#rejections.memoryMs;
+  }
+
+  /** Records the rejection of a call, whether or not it has waited. */
+  countRejection(timeoutMs: number, now: number): void {
+    this.#rejected++;
+    const rejections = this.#rejections;
+    rejections.count = this.demand(now) - this.length + 1;
+    rejections.at = now;
+    rejections.memoryMs = Math.min(Math.max(timeoutMs, 1) / 4, MAX_MEMORY_MS);
+    this.isShedding = true;
   }
 
   /** Rejects the waiter that would be served last, unless all belong to started work. */
@@ -296,16 +314,13 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   }
 
   #reject(waiter: W, now: number, reason?: string): void {
-    this.#rejected++;
-    const rejections = this.#rejections;
-    rejections.count = this.demand(now) - this.length + 1;
-    rejections.at = now;
-    rejections.memoryMs = Math.min(Math.max(waiter.expiresAt - waiter.startedAt, 1) / 4, MAX_MEMORY_MS);
-    this.isShedding = true;
+    this.countRejection(waiter.expiresAt - waiter.startedAt, now);
     this.#remove(waiter);
-    const error = this.#outlet.error(waiter, "overloaded", reason);
-    this.#deps.onRejected(error);
-    waiter.onTurn?.(error);
+    this.#deps.calls.rejections.limiter.run(() => {
+      const error = this.#outlet.error(waiter, "overloaded", reason);
+      this.#deps.onRejected(error);
+      waiter.onTurn?.(error);
+    });
   }
 
   #remove(waiter: W): void {

@@ -4,18 +4,21 @@
 // rejected at a store. Its store is not known yet, so a single store that keeps up lets all transactions start.
 
 import type { Deadline } from "../../async/time/deadline.ts";
-import { type ErrorKind, TikvError } from "../../errors.ts";
-import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, Waiter } from "./queue.ts";
+import type { ErrorKind, TikvError } from "../../errors.ts";
+import type { Lane } from "./lane.ts";
+import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
+import { WaitingCall } from "./waiting_call.ts";
 
 export interface StartQueueDeps extends QueueDeps {
-  readonly isEveryStoreShedding: () => boolean;
+  /** Whether the write lanes of all known stores match. */
+  readonly isEveryLane: (matches: (lane: Lane) => boolean) => boolean;
   readonly transactionMs: () => number;
 }
 
-export class StartQueue implements Outlet<Waiter> {
+export class StartQueue implements Outlet<WaitingCall> {
   readonly labels = { address: "", lane: "writes" } as const;
   readonly windowSize = undefined;
-  readonly queue: AdmissionQueue<Waiter>;
+  readonly queue: AdmissionQueue<WaitingCall>;
   readonly #deps: StartQueueDeps;
   /** How many waiters may start now, and when the last one did. */
   #credit = 0;
@@ -28,16 +31,9 @@ export class StartQueue implements Outlet<Waiter> {
 
   /** Returns a promise if the transaction must wait. */
   enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined {
-    if (!this.#deps.isEveryStoreShedding()) return undefined;
+    if (!this.#deps.isEveryLane(this.#isOverloaded)) return undefined;
     if (this.queue.length === 0) this.#credit = 0;
-    const { startedAt, at: expiresAt, token: signal } = deadline;
-    const waiter = new Waiter({ rank: rankOf(priority), startedAt, expiresAt, signal, bytes: 0 });
-    return new Promise((resolve, reject) => {
-      this.queue.add(waiter, startedAt, (error) => {
-        if (error === undefined) resolve();
-        else reject(deadline.isAborted ? deadline.signal?.reason : error);
-      });
-    });
+    return new WaitingCall("transaction", deadline, priority).waitIn(this.queue, this.#deps.clock.now());
   }
 
   /** Called when a store's lane admits the first request of a transaction. */
@@ -50,7 +46,7 @@ export class StartQueue implements Outlet<Waiter> {
   /** The backlog is never released at once, which would block the event loop until most of it had timed out. */
   nextPassAt(): number {
     if (this.#credit >= 1) return -Infinity;
-    return this.#passedAt + (this.#deps.isEveryStoreShedding() ? SHEDDING_PACE_MS : PACE_MS);
+    return this.#passedAt + (this.#deps.isEveryLane((lane) => lane.isShedding) ? SHEDDING_PACE_MS : PACE_MS);
   }
 
   /** It holds transactions only while there are too many. */
@@ -62,23 +58,21 @@ export class StartQueue implements Outlet<Waiter> {
     return this.#deps.transactionMs();
   }
 
-  pass(_: Waiter, now: number): void {
+  pass(_: WaitingCall, now: number): void {
     this.#passedAt = now;
     this.#credit = Math.max(0, this.#credit - 1);
   }
 
-  error({ startedAt }: Waiter, kind: ErrorKind, reason?: string): TikvError {
+  error(call: WaitingCall, kind: ErrorKind, reason?: string): TikvError {
     reason ??= `every store is overloaded, and ${this.queue.length} others are waiting`;
-    const message = `Cannot start the transaction: ${reason}`;
-    const context = {
-      operation: "transaction",
-      attempts: 0,
-      elapsedMs: Math.round(this.#deps.clock.now() - startedAt),
-    };
-    return kind === "overloaded"
-      ? this.#deps.calls.rejections.createError(message, context)
-      : new TikvError(kind, message, { context });
+    return call.error(kind, `Cannot start the transaction: ${reason}`, this.#deps);
   }
+
+  /** A lane's queue is empty for a moment when its waiters have all been late at once. */
+  readonly #isOverloaded = (lane: Lane): boolean =>
+    lane.isShedding ||
+    (this.queue.length > 0 && lane.window.state === "limited" &&
+      lane.queue.hasRejected(this.#deps.clock.now()));
 }
 
 const STARTS_PER_ADMISSION = 1.25;

@@ -139,7 +139,12 @@ export async function openSnapshot(
   const snapshotDefaults = mergeCallOptions(defaults, { signal, timeoutMs });
   return await runOperation(
     deps.session,
-    { name: "snapshot", options: undefined, defaults: snapshotDefaults },
+    {
+      name: "snapshot",
+      options: undefined,
+      defaults: snapshotDefaults,
+      priority: settings.context?.priority,
+    },
     async (operation) => {
       const { staleMs, maxStaleMs, routes } = settings;
       let { ts } = settings;
@@ -269,7 +274,7 @@ export class SnapshotViewSource implements ByteSource {
   scan(scan: SnapshotScan): PageOpener {
     const { reads, defaults } = this;
     reads.assertFixedTs("scan");
-    const start = { name: scan.name, options: scan, defaults };
+    const start = { name: scan.name, options: scan, defaults, priority: reads.settings.context?.priority };
     return (limit, timing) =>
       reads.scanPages({ ...scan, limit }, createScanContext(reads.deps.session, start, timing));
   }
@@ -289,7 +294,8 @@ export class SnapshotViewSource implements ByteSource {
     work: (operation: Operation) => Promise<T>,
   ): Promise<T> {
     checkCallOptions(options);
-    return runOperation(this.reads.deps.session, { name, options, defaults: this.defaults }, work);
+    const priority = this.reads.settings.context?.priority;
+    return runOperation(this.reads.deps.session, { name, options, defaults: this.defaults, priority }, work);
   }
 }
 

@@ -4,25 +4,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { types } from "node:util";
-import type { Client, ClientOptions } from "../../../mod.ts";
-import type { Clock } from "../../../src/async/time/clock.ts";
+import type { Client } from "../../../mod.ts";
 import { kindOf, TikvError } from "../../../src/errors.ts";
-import { SeededRandom } from "../../../src/testing/seeded_random.ts";
-import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
-
-function openWithTurns(
-  { clock: base, open }: VirtualCluster,
-  turnMs: number,
-  options: ClientOptions,
-): Promise<Client> {
-  const clock: Clock = {
-    now: () => base.now(),
-    wallNow: () => base.wallNow(),
-    timer: (ms, callback) => base.timer(ms, callback),
-    turn: (callback) => void base.timer(turnMs, callback),
-  };
-  return open({ ...options, environment: { clock, random: new SeededRandom(1) } });
-}
+import { openWithTurns } from "../../helpers/slow_turns.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const CALLS: Record<string, (client: Client) => Promise<unknown>> = {
   "raw.get()": (client) => client.raw.get("key"),
@@ -74,8 +59,7 @@ test("of many calls that are rejected at once, each has its own error and is obs
       assert.match(error.message, /"maxPendingCalls" \(1\)/);
       assert.ok(types.isNativeError(error));
       assert.equal(structuredClone(error).message, error.message);
-      // Bun gives an error without frames no `stack`.
-      assert.ok(error.stack === undefined || error.stack.includes(error.message));
+      assert.ok(error.stack?.includes(error.message));
     }
   });
 });

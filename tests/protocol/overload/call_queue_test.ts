@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+// Calls that arrive faster than the process can start them, on a virtual clock whose turns take time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Client } from "../../../mod.ts";
+import { Draw } from "../../admission/scene.ts";
+import { rejectsKind } from "../../helpers/error_kind.ts";
+import { countOutcomes, goodput, offerLoad } from "../../helpers/offered_load.ts";
+import { openWithTurns } from "../../helpers/slow_turns.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+
+const SLOW = { timeout: 300_000 };
+const V2 = { apiVersion: "v2" } as const;
+
+function burst(client: Client, length: number): Promise<unknown> {
+  return Promise.all(Array.from({ length }, () => client.raw.get("key")));
+}
+
+for (const seed of [1, 2, 3]) {
+  test(
+    `seed ${seed}: an overloaded process keeps serving, keeps its timeouts, and recovers`,
+    SLOW,
+    async () => {
+      const draw = new Draw(seed);
+      const turnMs = draw.log(50, 100);
+      const timeoutMs = turnMs * draw.between(20, 30);
+      const seconds = 4 * timeoutMs / 1_000;
+      // The calls are too slow to enlarge the steps, each of which takes two turns.
+      const storeCapacity = { serviceMs: 0.3 * timeoutMs, concurrency: 100_000 };
+      const capacity = 256 / (2 * turnMs) * 1_000;
+      await withVirtualCluster(async (fixture) => {
+        const client = await openWithTurns(fixture, turnMs, { ...V2, timeoutMs });
+        const read = () => client.transaction((txn) => txn.get("key"), { priority: "high" });
+        await Promise.all([read(), burst(client, 200)]);
+        const phases = [[capacity * draw.between(3, 5), seconds], [capacity / 4, seconds / 2]] as const;
+        const [, records, urgent] = await Promise.all([
+          burst(client, 1_500),
+          offerLoad(fixture, phases, () => client.raw.get("key")),
+          offerLoad(fixture, [[10, seconds]], read),
+        ]);
+        assert.deepEqual(Object.keys(countOutcomes(records)).sort(), ["ok", "overloaded"]);
+        assert.deepEqual(countOutcomes(urgent), { ok: urgent.length });
+        assert.ok(goodput(records, seconds / 2, seconds) > 0.8 * capacity);
+        // Those of the first step belong to the burst.
+        const timed = records.filter(({ startedAt }) => startedAt > 2 * turnMs + 10);
+        assert.equal(timed.filter(({ startedAt, endedAt }) => endedAt - startedAt > timeoutMs).length, 0);
+        const later = records.filter(({ startedAt }) => startedAt > seconds * 1_000 + timeoutMs);
+        assert.deepEqual(countOutcomes(later), { ok: later.length });
+      }, { ...V2, stores: 1, storeCapacity });
+    },
+  );
+
+  test(`seed ${seed}: an application with slow turns can start a thousand calls in each`, SLOW, async () => {
+    const draw = new Draw(seed);
+    const turnMs = draw.log(50, 200);
+    await withVirtualCluster(async (fixture) => {
+      const client = await openWithTurns(fixture, turnMs, { timeoutMs: turnMs * draw.log(20, 100) });
+      const rate = draw.between(700, 1_000) / turnMs * 1_000;
+      const [, records] = await Promise.all([
+        burst(client, 1_500),
+        offerLoad(fixture, [[rate, 30 * turnMs / 1_000]], () => client.raw.get("key")),
+      ]);
+      assert.deepEqual(countOutcomes(records), { ok: records.length });
+    });
+  });
+}
+
+test(
+  "a burst of tasks with several calls each finishes, although it outlasts their timeout",
+  SLOW,
+  async () => {
+    await withVirtualCluster(async (fixture) => {
+      const client = await openWithTurns(fixture, 60, { timeoutMs: 1_000 });
+      const startedAt = fixture.clock.now();
+      await Promise.all(Array.from({ length: 8_000 }, async () => {
+        for (const key of ["a", "b", "c"]) await client.raw.get(key);
+      }));
+      assert.ok(fixture.clock.now() - startedAt > 1_000);
+    });
+  },
+);
+
+test("a new call and a readiness probe do not wait for the end of a burst", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await openWithTurns(fixture, 60, {});
+    const done = burst(client, 10_000);
+    await fixture.sleep(200);
+    const startedAt = fixture.clock.now();
+    assert.deepEqual(await Promise.all([client.raw.get("a"), client.isHealthy()]), [undefined, true]);
+    assert.ok(fixture.clock.now() - startedAt <= 130);
+    await done;
+  });
+});
+
+test("a waiting write ends with its signal, its timeout or the client, and is not sent", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await openWithTurns(fixture, 60, {});
+    const done = rejectsKind(burst(client, 10_000), "closed");
+    await fixture.sleep(130);
+    const controller = new AbortController();
+    const aborted = client.raw.put("a", "value", { signal: controller.signal });
+    controller.abort();
+    await assert.rejects(aborted, (reason) => reason === controller.signal.reason);
+    const error = await rejectsKind(client.raw.put("a", "value", { timeoutMs: 20 }), "overloaded");
+    assert.match(error.message, /Cannot run raw.put: calls arrive faster/);
+    const closed = rejectsKind(client.raw.put("a", "value"), "closed");
+    await client.close({ timeoutMs: 0 });
+    await Promise.all([done, closed]);
+    assert.equal(await (await fixture.open()).raw.get("a"), undefined);
+  });
+});
