@@ -73,10 +73,10 @@ export class Permit implements Sample, Attempt {
   }
 
   /** Frees the place, and learns from the response or error. Idempotent. */
-  settle(isError: boolean, outcome: unknown): void {
+  settle(isError: boolean, outcome: unknown, now?: number): void {
     const lane = this.#lane;
     this.#lane = undefined;
-    lane?.settle(this, isError, outcome);
+    lane?.settle(this, isError, outcome, now);
   }
 
   /** Frees the place of a request that was not sent. Idempotent. */
@@ -177,8 +177,7 @@ export class Lane implements Outlet<WaitingRequest> {
     });
   }
 
-  settle(permit: Permit, isError: boolean, outcome: unknown): void {
-    const now = this.#deps.clock.now();
+  settle(permit: Permit, isError: boolean, outcome: unknown, now: number = this.#deps.clock.now()): void {
     if (canWaitForLock(permit.command)) this.#lockRequests--;
     if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
     if (!isError) {

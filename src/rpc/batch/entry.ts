@@ -60,6 +60,7 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
   /** Whether it was written to a stream. */
   isSent = false;
   sentAt = 0;
+  receivedAt: number | undefined;
   responseBytes = 0;
   isSettled = false;
   readonly #owner: EntryOwner;
@@ -104,8 +105,10 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
     else reject();
   }
 
-  resolve(response: unknown): void {
+  /** @param now the current time, which is read once for a batch of responses */
+  resolve(response: unknown, now?: number): void {
     if (this.isSettled) return;
+    this.receivedAt = now;
     const resolve = this.#resolve;
     this.#settle(false, response);
     resolve(response);

@@ -195,6 +195,7 @@ export class BatchStream implements EntryContainer {
     const deferredResponses: PendingResponse[] | undefined = isPooledBuffer && message.length > SLICE_BYTES
       ? []
       : undefined;
+    const now = this.#clock.now();
     for (let index = 0; index < responses.count; index++) {
       const id = responses.ids[index] as number;
       const entry = this.#pending.get(id);
@@ -211,7 +212,7 @@ export class BatchStream implements EntryContainer {
       }
       reader.pos = responses.starts[index] as number;
       reader.end = responses.ends[index] as number;
-      if (deferredResponses === undefined) deliver(entry, reader);
+      if (deferredResponses === undefined) deliver(entry, reader, now);
       else deferredResponses.push(new PendingResponse(entry, reader));
     }
     if (deferredResponses !== undefined) {
@@ -301,7 +302,7 @@ async function deliverInSlices(responses: readonly PendingResponse[], reader: Pr
 }
 
 /** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
-function deliver(entry: BatchEntry, reader: ProtoReader): void {
+function deliver(entry: BatchEntry, reader: ProtoReader, now?: number): void {
   const expectedTag = (entry.tag << 3 | LENGTH_DELIMITED) >>> 0;
   let response: unknown;
   let hasResponse = false;
@@ -330,7 +331,7 @@ function deliver(entry: BatchEntry, reader: ProtoReader): void {
     entry.failCorrupt("the response cannot be decoded", cause);
     return;
   }
-  if (hasResponse) entry.resolve(response);
+  if (hasResponse) entry.resolve(response, now);
   else if (isEmpty && entry.command.since !== undefined) entry.failUnsupported(entry.command.since);
   else entry.failCorrupt("the response is empty or belongs to another command");
 }

@@ -183,7 +183,7 @@ export class StoreChannel implements StreamPoolOwner {
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     const { trace } = entry;
-    entry.permit?.settle(isError, outcome);
+    entry.permit?.settle(isError, outcome, entry.receivedAt);
     if (!isRecorded(this.#deps, trace)) return;
     const { command, context, body, plain, startedAt, responseBytes } = entry;
     const sentBytes = context.length + body.length;
