@@ -47,7 +47,7 @@ export interface CallEnvironment {
 export interface CallPacer extends Pick<BurstLimiter, "enter" | "onResponse"> {
   readonly isBehind: boolean;
   refuse(name: string, timeoutMs: number, priority: number | undefined): TikvError | undefined;
-  onSucceeded(deadline: Deadline, begunAt: number): void;
+  mustWait(priority: number | undefined): boolean;
   wait(name: string, deadline: Deadline, priority: number | undefined): Promise<void>;
 }
 
@@ -59,7 +59,7 @@ export interface OperationInit {
   readonly defaults: CallOptions;
   /** The scan that the call belongs to. */
   readonly work?: Work | undefined;
-  /** Whether the call runs even at `maxPendingCalls`: a readiness probe, or a later page of a scan. */
+  /** Whether the call starts at any load: a readiness probe, a later page of a scan, or cleanup. */
   readonly isExempt?: boolean | undefined;
   /** The `CommandPri` of the call's requests. */
   readonly priority?: number | undefined;
@@ -104,8 +104,6 @@ export class PublicCall {
   /** Undefined unless the call emits events. */
   #startedAt: number | undefined;
   #operation: Operation | undefined;
-  /** When the operation began, if the call queue was behind. */
-  #begunAt: number | undefined;
   /** Present if the call may emit `slow-call`. */
   readonly #times: LatencyBreakdown | undefined;
   #error: ErrorKind | "other" | undefined;
@@ -155,7 +153,9 @@ export class PublicCall {
   async run<T>(work: (operation: Operation) => Promise<T>): Promise<T> {
     const client = this.#client;
     try {
-      const queue = this.#queue?.isBehind === true ? this.#queue : undefined;
+      const queue = client.settings.admissionControl && this.#queue?.mustWait(this.#priority) === true
+        ? this.#queue
+        : undefined;
       const delay = queue === undefined ? this.pacer?.enter() : undefined;
       if (delay !== undefined) await delay;
       const deadline = this.startTimeout();
@@ -196,7 +196,6 @@ export class PublicCall {
   begin(deadline: Deadline): Operation {
     const client = this.#client;
     this.#times?.addStep("turn", this.#elapsedMs());
-    if (this.#queue?.isBehind === true) this.#begunAt = deadline.clock.now();
     const times = this.#times ?? client.times;
     return this.#operation = createOperation(client, this.#name, deadline, this.#work, times);
   }
@@ -211,7 +210,7 @@ export class PublicCall {
   }
 
   leave(): void {
-    if (this.#error === undefined) this.#onSucceeded();
+    if (this.#error === undefined) this.pacer?.onResponse();
     this.#limit?.leave();
     this.#client.running?.leave();
     this.#emit();
@@ -222,12 +221,6 @@ export class PublicCall {
     const timeoutMs = this.#options?.timeoutMs ?? this.#defaults.timeoutMs ?? settings.timeoutMs;
     const refusal = this.#isExempt ? undefined : callQueue?.refuse(this.#name, timeoutMs, this.#priority);
     return refusal ?? limit.enter(this.#name, this.#isExempt, this.#priority === HIGH_PRIORITY);
-  }
-
-  #onSucceeded(): void {
-    this.pacer?.onResponse();
-    if (this.#begunAt === undefined || this.#operation === undefined) return;
-    this.#queue?.onSucceeded(this.#operation.deadline, this.#begunAt);
   }
 
   get #queue(): CallPacer | undefined {

@@ -152,7 +152,7 @@ class BarrierHandle implements GcBarrierHandle {
     this.signal.throwIfAborted();
     this.#ref.outlivesClient = true;
     try {
-      const start = { name: "history.detach", options, defaults };
+      const start = { name: "history.detach", options, defaults, isExempt: true };
       await runOperation(
         admittedSession(session),
         start,
@@ -174,7 +174,7 @@ class BarrierHandle implements GcBarrierHandle {
       new TikvError("closed", `The handle of GC barrier "${this.name}" was released`),
     );
     if (hasOtherRefs && releasesLazily) return;
-    const start = { name: "history.release", options, defaults };
+    const start = { name: "history.release", options, defaults, isExempt: true };
     await runOperation(admittedSession(session), start, async (operation) => {
       // If the other references were released concurrently, the last release deletes the barrier.
       if (!hasOtherRefs || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);

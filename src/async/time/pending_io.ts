@@ -9,9 +9,11 @@ import type { Deadline } from "./deadline.ts";
 /** Runs the callback once the bytes that have arrived are read; synchronously on a fake clock. */
 export function afterPendingIo(clock: Clock, callback: () => void): void {
   if (clock.turn === undefined) return callback();
-  const busyAt = clock.now() + MAX_WAIT_MS;
+  let busyAt: number | undefined;
   let turns = 0;
   const onTurn = (): void => {
+    // The rest of the caller's own turn does not count.
+    busyAt ??= clock.now() + MAX_WAIT_MS;
     if (++turns >= (clock.now() < busyAt ? POLL_TURNS : MIN_TURNS)) callback();
     else clock.turn?.(onTurn);
   };
