@@ -26,6 +26,10 @@ const REGRESSIONS = [
   6205,
   6207,
   5890,
+  // The first response of a slow store released the whole burst.
+  110099,
+  // The short timeout of the "high" calls was ignored during an overload.
+  110164,
 ];
 /** These break rules 4 and 5 at the start of the overload; see "Where it falls short" in the manual. */
 const KNOWN_MISSES = [5, 10];

@@ -8,6 +8,12 @@ export class Budget {
   #periodStartedAt = -Infinity;
   /** The share of the recent requests that had little more time than the base latency. */
   #tightShare = 0;
+  #highPriorityAt = -Infinity;
+
+  /** Lets a minority of tight requests count for a while. */
+  onHighPriority(now: number): void {
+    this.#highPriorityAt = now;
+  }
 
   /**
    * Ignores a request that would be late without any queue, and a minority of tight ones. Those also time out when the
@@ -16,7 +22,7 @@ export class Budget {
   add(ms: number, baseMs: number, now: number): void {
     const tightMs = baseMs * TIGHT_RATIO;
     this.#tightShare += (Number(ms < tightMs) - this.#tightShare) * SHARE_GAIN;
-    const isTightRare = this.#tightShare < 1 / 2;
+    const isTightRare = this.#tightShare < 1 / 2 && now - this.#highPriorityAt > PERIOD_MS;
     if (ms <= baseMs || (isTightRare && ms < tightMs)) return;
     // The minimum may date from before the base was known.
     if (isTightRare && this.ms < tightMs) this.#periodStartedAt = -Infinity;

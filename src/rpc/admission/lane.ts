@@ -150,6 +150,7 @@ export class Lane implements Outlet<WaitingRequest> {
     }
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
+    if (rank === RANKS.high && window.state === "limited") window.budget.onHighPriority(now);
     window.onRequest(budgetMs, queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData && now + this.#writeMs > earlierDeadline(operation).at;
@@ -303,7 +304,8 @@ export class Lane implements Outlet<WaitingRequest> {
     if (permit.flow.isStraggler(permit)) return;
     if (estimator.onServed(permit, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
-      window.onInterval({ demand, isShedding: this.isShedding || queue.hasRejected(now) }, now);
+      const pending = estimator.inFlight + queue.length + this.#deps.waitingBefore(this);
+      window.onInterval({ demand, pending, isShedding: this.isShedding || queue.hasRejected(now) }, now);
     }
     window.onServed(permit, now);
   }

@@ -15,6 +15,7 @@ export class Limit {
   isEffective = false;
   readonly #estimator: Estimator;
   readonly #budget: Budget;
+  readonly #firstBaseMs: number;
   #highestMs = 0;
   /** When the latency last fell or was near the target, and the rate before the window began to shrink. */
   readonly #mark = { at: 0, latencyMs: 0, rate: 0 };
@@ -26,6 +27,7 @@ export class Limit {
     this.#estimator = estimator;
     this.#budget = budget;
     this.rate = estimator.rate;
+    this.#firstBaseMs = estimator.baseMs;
     this.#setMark(now);
   }
 
@@ -36,19 +38,22 @@ export class Limit {
   }
 
   onInterval(now: number): void {
-    const { latencyMs, load, rate, sentAt, intervalMs } = this.#estimator;
+    const { latencyMs, baseMs, load, rate, sentAt, intervalMs } = this.#estimator;
     const mark = this.#mark;
     this.#highestMs = Math.max(this.#highestMs, latencyMs);
     this.isEffective ||= latencyMs < this.#highestMs * EFFECTIVE_RATIO;
     const decay = Math.exp(-intervalMs / Math.min(this.#budget.ms / 2, latencyMs));
     this.rate = Math.max(rate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
-    const hasYielded = rate < mark.rate / 2 || (this.#isRetesting && load <= LEAST_LOAD);
-    if (latencyMs < this.#targetMs * HEADROOM) this.#setMark(now);
+    // A base that does not fall may be the distance. Any target below it would then keep the window small.
+    const isUnreachable = this.#isRetesting && baseMs > this.#targetMs && baseMs * NOISE > this.#firstBaseMs;
+    const hasYielded = rate < mark.rate / 2 || (this.#isRetesting && load <= LEAST_LOAD) ||
+      (isUnreachable && this.size > load);
+    if (!isUnreachable && latencyMs < this.#targetMs * HEADROOM) this.#setMark(now);
     else if (latencyMs * NOISE < mark.latencyMs) this.#setMark(now, mark.rate);
     else if (hasYielded && sentAt > mark.at + DRAIN_ROUND_TRIPS * latencyMs) {
       // Sending less has only cost throughput, so this latency is not the client's own queue.
       this.#estimator.adoptBase();
-      this.#isRetesting = false;
+      this.endRetest();
       this.rate = Math.max(this.rate, mark.rate);
       this.#setMark(now);
     }
@@ -67,6 +72,10 @@ export class Limit {
     if (!isDue && latencyMs <= this.#budget.ms) return;
     this.#isRetesting = this.#hasRetested = true;
     this.#setMark(now);
+  }
+
+  endRetest(): void {
+    this.#isRetesting = false;
   }
 
   /** The latency at which the window aims. */

@@ -8,6 +8,7 @@ import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
 import { HEADROOM, Limit, NOISE } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
+import { SteadyState } from "./steady_state.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
@@ -21,6 +22,8 @@ export type WindowState = "open" | "queued" | "limited" | "silent";
 export interface Backlog {
   /** Those that wait, and those that were rejected recently. */
   readonly demand: number;
+  /** Those that wait, together with those in flight. */
+  readonly pending: number;
   readonly isShedding: boolean;
 }
 
@@ -31,6 +34,7 @@ export class Window {
   readonly #estimator: Estimator;
   readonly #clock: Clock;
   readonly #silence = new Silence(this.budget);
+  readonly #steady = new SteadyState();
   #hasQueue = false;
   #limit: Limit | undefined;
   /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
@@ -60,7 +64,7 @@ export class Window {
    * @param timeLeftMs the time that the request's call has for this round trip
    */
   nextSendAt(attempt: Attempt, waitingSince: number, timeLeftMs: number): number {
-    const { inFlight, latencyMs } = this.#estimator;
+    const { inFlight, latencyMs, respondedAt } = this.#estimator;
     const { state } = this;
     if (state === "silent") {
       return this.#isSpared(attempt)
@@ -70,7 +74,10 @@ export class Window {
     if (inFlight < this.size) return -Infinity;
     if (state !== "open") return Infinity;
     // A burst waits for the first responses, which costs a round trip. The longer that is, the more is risked.
-    const burstSize = Math.min(latencyMs * USUAL_RATE, this.budget.ms * LOWEST_RATE);
+    // Once it has waited for one, the responses decide.
+    const burstSize = waitingSince < respondedAt
+      ? 0
+      : Math.min(latencyMs * USUAL_RATE, this.budget.ms * LOWEST_RATE);
     // Even one at a time, a fast store serves this many in a small part of the budget.
     const serialSize = latencyMs > 0 ? Math.sqrt(this.budget.ms / latencyMs) : 0;
     const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize, serialSize);
@@ -128,6 +135,7 @@ export class Window {
 
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
+    this.#steady.interrupt();
     if (!this.#silence.onTimeout(sample, now)) return;
     this.#confirmedAt = now;
     // A store that had a queue, or that goes silent whenever it gets the load, is overloaded and not frozen.
@@ -141,6 +149,8 @@ export class Window {
     const { state } = this;
     const { latencyMs, baseMs, load, rate, usualRate } = this.#estimator;
     this.#limit?.onInterval(now);
+    if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
+    else this.#steady.observe(this.#estimator, backlog.pending, Math.max(this.budget.ms, QUIET_MS));
     this.#hasQueue = latencyMs > Math.max(baseMs * NOISE, baseMs + this.budget.ms * NEGLIGIBLE);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
@@ -150,7 +160,8 @@ export class Window {
     if (this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
       const isSettled = baseMs < this.#settledBaseMs * HEADROOM && this.#settledBaseMs < baseMs * HEADROOM;
-      if ((this.#hasQueue || limit.isEffective) && !isSettled) {
+      if (isSettled) limit.endRetest();
+      else if (this.#hasQueue || limit.isEffective) {
         limit.retestIfDue(backlog.isShedding, now, this.#clock.wallNow());
       }
       this.size = limit.size;
@@ -164,7 +175,8 @@ export class Window {
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
-  #isExcessive({ demand, isShedding }: Backlog): boolean {
+  #isExcessive({ demand, pending, isShedding }: Backlog): boolean {
+    if (this.#steady.matches(pending, this.#estimator.latencyMs)) return false;
     const total = this.#estimator.inFlight + demand;
     if (this.#limit?.isEffective !== true) return total > this.#capacity;
     return (isShedding && demand >= 1) || total > this.#capacity * EXIT_RATIO;
