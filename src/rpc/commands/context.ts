@@ -50,8 +50,7 @@ export interface TaggedRequest {
 /** Returns the resource group tag of a request. */
 export type ResourceTagger = (request: TaggedRequest) => Uint8Array | undefined;
 
-/** The numeric value of `kvrpcpb.CommandPri.High`. */
-export const HIGH_PRIORITY = 2;
+export { HIGH_PRIORITY } from "../../async/operation/priority.ts";
 
 /** The context fields that vary per request. An absent field has its default value. */
 export interface ContextFields {
