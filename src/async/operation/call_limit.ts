@@ -79,7 +79,7 @@ export class CallLimit {
 
   #evict(isHighPriority: boolean): boolean {
     // Refusing the new call takes less CPU time, which is short if the rejections are behind.
-    if (this.rejections.limiter.hasBacklog && !isHighPriority) return false;
+    if (this.rejections.limiter.isBehind && !isHighPriority) return false;
     let longest: Evictable | undefined;
     for (const queue of this.queues) if (queue.length > (longest?.length ?? 0)) longest = queue;
     return longest?.evict() === true;

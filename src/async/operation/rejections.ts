@@ -62,7 +62,12 @@ export function withoutStackTrace<E extends Error>(create: () => E): E {
   Reflect.set(Error, "stackTraceLimit", undefined);
   try {
     const error = create();
-    error.stack = `${error.name}: ${error.message}`;
+    // In Bun, an assignment would make it enumerable.
+    Object.defineProperty(error, "stack", {
+      value: `${error.name}: ${error.message}`,
+      configurable: true,
+      writable: true,
+    });
     return error;
   } finally {
     Reflect.set(Error, "stackTraceLimit", limit);

@@ -18,8 +18,9 @@ export class BurstLimiter {
     this.#clock = clock;
   }
 
-  get hasBacklog(): boolean {
-    return this.#waiters.length > 0;
+  /** Whether more is waiting than the next read will admit. */
+  get isBehind(): boolean {
+    return this.#waiters.length > MAX_BURST;
   }
 
   /** Returns a promise only if the caller must wait. */
@@ -39,7 +40,7 @@ export class BurstLimiter {
   }
 
   #tryEnter(): boolean {
-    return this.#clock.turn === undefined || (!this.hasBacklog && ++this.#burstSize <= MAX_BURST);
+    return this.#clock.turn === undefined || (this.#waiters.length === 0 && ++this.#burstSize <= MAX_BURST);
   }
 
   readonly #enqueue = (callback: () => void): void => {
@@ -49,7 +50,7 @@ export class BurstLimiter {
   readonly #admit = (): void => {
     const callbacks = this.#waiters.splice(0, MAX_BURST);
     this.#burstSize = callbacks.length;
-    if (this.hasBacklog) afterPendingIo(this.#clock, this.#admit);
+    if (this.#waiters.length > 0) afterPendingIo(this.#clock, this.#admit);
     for (const callback of callbacks) callback();
   };
 }
