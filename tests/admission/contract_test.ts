@@ -30,6 +30,8 @@ const REGRESSIONS = [
   110099,
   // The short timeout of the "high" calls was ignored during an overload.
   110164,
+  // The rollbacks of failed transactions raised the budget, so that more transactions failed.
+  100039,
 ];
 /** These break rules 4 and 5 at the start of the overload; see "Where it falls short" in the manual. */
 const KNOWN_MISSES = [5, 10];

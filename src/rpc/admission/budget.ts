@@ -15,6 +15,11 @@ export class Budget {
     this.#highPriorityAt = now;
   }
 
+  /** Failed calls cause cleanup, whose long timeouts must not displace theirs. */
+  addCleanup(ms: number): void {
+    if (this.ms === MAX_BUDGET_MS) this.ms = Math.min(this.ms, ms);
+  }
+
   /**
    * Ignores a request that would be late without any queue, and a minority of tight ones. Those also time out when the
    * latency merely varies, and no limit on the others prevents that.

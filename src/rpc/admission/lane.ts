@@ -151,7 +151,9 @@ export class Lane implements Outlet<WaitingRequest> {
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
     if (rank === RANKS.high && window.state === "limited") window.budget.onHighPriority(now);
-    window.onRequest(budgetMs, queue.length, now);
+    if (command.cost.endsLocks) window.budget.addCleanup(budgetMs);
+    else window.budget.add(budgetMs, estimator.baseMs, now);
+    window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData && now + this.#writeMs > earlierDeadline(operation).at;
     const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;

@@ -101,9 +101,8 @@ export class Window {
   }
 
   /** Records a new request, ahead of which `waiting` others wait in the client. */
-  onRequest(budgetMs: number, waiting: number, now: number): void {
-    const { baseMs, latencyMs } = this.#estimator;
-    this.budget.add(budgetMs, baseMs, now);
+  onRequest(waiting: number, now: number): void {
+    const { latencyMs } = this.#estimator;
     if (this.state === "open" || waiting > 0) return;
     if ((this.#silence.flow ?? this.#estimator).inFlight >= MIN_OVERLOAD_REQUESTS) return;
     if (now - this.#confirmedAt <= QUIET_MS + Math.min(latencyMs, this.budget.ms)) return;
