@@ -161,6 +161,7 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
     operation,
     attemptTimeoutMs: options.settings.attemptTimeoutMs,
     priority: request.options.context?.priority,
+    regionId: args.region.id,
     bytes: body.length,
     maxWaitMs: request.isRetry ? undefined : request.options.firstAttemptTimeoutMs,
   };

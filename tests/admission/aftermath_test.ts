@@ -8,9 +8,8 @@ import { runScene } from "./run.ts";
 import { Draw, type Load, type Scene } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
-/** These scenes miss rules 3 and 4 narrowly, and only their loss is bounded; see "Where it falls short" in the manual. */
+/** This scene misses rule 3 narrowly, and only its loss is bounded; see "Where it falls short" in the manual. */
 const SLOW_RECOVERY = { seed: 6, ms: 3_500 };
-const LOW_GOODPUT = { seed: 3, goodput: 0.75 };
 
 /** Identical clients on one store. */
 function sceneOf(
@@ -65,6 +64,26 @@ for (let seed = 1; seed <= 4; seed++) {
     );
     const { calls } = await runScene(scene, true);
     const goodput = countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to)) / 6 / perTimeout;
-    assert.ok(goodput >= (seed === LOW_GOODPUT.seed ? LOW_GOODPUT.goodput : 0.8), `${goodput}`);
+    assert.ok(goodput >= 0.8, `${goodput}`);
+  });
+}
+
+for (let seed = 1; seed <= 16; seed++) {
+  test(`a distant client recovers from a hiccup in its first round trips (seed ${seed})`, SLOW, async () => {
+    const draw = new Draw(seed);
+    const roundTripMs = draw.between(150, 400);
+    const timeoutMs = roundTripMs * draw.log(1.5, 4);
+    const rate = draw.log(100, 250);
+    const from = roundTripMs * draw.between(0, 4);
+    const to = from + timeoutMs * draw.log(0.5, 3);
+    const kind = draw.pick(["frozen store", "slow store", "latency step"]);
+    // This only checks that no state is permanent. A distant client can need longer than rule 3 allows.
+    const calmAt = to + 12 * timeoutMs;
+    const scene = sceneOf({
+      ...{ seed, clients: [true], roundTripMs, capacity: 2 * rate, to: calmAt + 2 * timeoutMs },
+      disturbance: { kind, from, to, delayMs: timeoutMs * draw.between(0.4, 1), slowdown: 6 },
+    }, { workload: draw.pick(["raw get", "raw put"]), timeoutMs, pace: { rate } });
+    const later = (await runScene(scene, true)).calls.filter(({ startedAt }) => startedAt > calmAt);
+    assert.equal(countOk(later), later.length);
   });
 }

@@ -32,6 +32,8 @@ const REGRESSIONS = [
   110164,
   // The rollbacks of failed transactions raised the budget, so that more transactions failed.
   100039,
+  // A write latency that kept changing limited an idle store.
+  100134,
 ];
 /** These break rules 4 and 5 at the start of the overload; see "Where it falls short" in the manual. */
 const KNOWN_MISSES = [5, 10];

@@ -12,14 +12,14 @@ import { describeComparison } from "./timeline.ts";
 const SLOW = { timeout: 300_000 };
 const SEEDS = 6;
 /** This scene breaks rule 1, and only its loss is bounded; see "Where it falls short" in the manual. */
-const KNOWN_MISS = { kind: "slow region", seed: 5, leastShare: 0.85 };
+const KNOWN_MISS = { title: "keeps changing", seed: 1, leastShare: 0.7 };
 
 interface Plan {
   readonly roundTripMs: number;
   /** Requests per second. The default is unlimited. */
   readonly capacity?: number;
   readonly loads: readonly (Pick<Load, "workload" | "pace"> & Partial<Load>)[];
-  readonly disturbance: Pick<Disturbance, "kind" | "delayMs">;
+  readonly disturbance: Pick<Disturbance, "kind" | "delayMs" | "changesEveryMs">;
 }
 
 const PLANS: Record<string, (draw: Draw, timeoutMs: number) => Plan> = {
@@ -44,6 +44,18 @@ const PLANS: Record<string, (draw: Draw, timeoutMs: number) => Plan> = {
       disturbance: { kind: "slow writes", delayMs },
     };
   },
+  "a write latency that keeps changing does not limit an idle store": (draw, timeoutMs) => ({
+    roundTripMs: draw.log(1, 10),
+    loads: [{
+      workload: draw.pick(["raw put", "write", "optimistic", "pessimistic"]),
+      pace: { rate: draw.log(80, 300) * 1_000 / timeoutMs },
+    }],
+    disturbance: {
+      kind: "slow writes",
+      delayMs: timeoutMs * draw.between(0.5, 0.8),
+      changesEveryMs: timeoutMs * draw.log(0.005, 0.2),
+    },
+  }),
   "lock waits do not keep a limit in place after a latency step": (draw, timeoutMs) => ({
     roundTripMs: timeoutMs * draw.between(0.1, 0.25),
     loads: [
@@ -87,7 +99,7 @@ for (const [title, drawPlan] of Object.entries(PLANS)) {
       const timeoutMs = draw.log(600, 1_200);
       const scene = sceneOf(seed, timeoutMs, drawPlan(draw, timeoutMs));
       const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
-      const isKnownMiss = scene.disturbance?.kind === KNOWN_MISS.kind && seed === KNOWN_MISS.seed &&
+      const isKnownMiss = title.includes(KNOWN_MISS.title) && seed === KNOWN_MISS.seed &&
         countOk(comparison.on.calls) >= KNOWN_MISS.leastShare * countOk(comparison.off.calls);
       const breaches = findBreaches(comparison).filter(({ rule }) => !(isKnownMiss && rule === 1));
       assert.deepEqual(breaches, [], `${JSON.stringify(breaches)}\n${describeComparison(comparison)}`);

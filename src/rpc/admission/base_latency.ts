@@ -10,8 +10,14 @@ export interface Measurement {
   readonly pauseMs: number;
 }
 
+/** See `Estimator`. */
+export interface StoreHistory {
+  readonly usualRate: number;
+  readonly hasSettled: boolean;
+}
+
 export class BaseLatency {
-  /** Never above the latest latency. */
+  /** Never above twice the latest latency. */
   ms: number = Infinity;
   /** The lowest latency since `mark()`. */
   #lowestMs = Infinity;
@@ -23,13 +29,17 @@ export class BaseLatency {
    * Follows the latency down. Without a limit, also follows a rise that the load does not explain. With one, the load
    * says nothing, because it changes whenever clients trade shares of the same queue.
    */
-  observe({ latencyMs, load, pauseMs }: Measurement, usualRate: number, wasLimited: boolean): void {
+  observe(
+    { latencyMs, load, pauseMs }: Measurement,
+    { usualRate, hasSettled }: StoreHistory,
+    wasLimited: boolean,
+  ): void {
     const level = this.#level;
     const ownMs = load / Math.max(usualRate, this.#previousRate);
     if (!wasLimited && ownMs < latencyMs / 2) {
       // A step also pauses the responses, and too low a base would make the rest of it look like a queue.
       const steppedMs = pauseMs > latencyMs * STEP_PAUSE ? level.latencyMs + pauseMs : 0;
-      this.ms = Math.max(this.ms, latencyMs - ownMs, steppedMs);
+      this.ms = Math.max(this.ms, latencyMs - ownMs, Math.min(steppedMs, latencyMs));
     }
     if (latencyMs > level.latencyMs * FLAT || latencyMs * FLAT < level.latencyMs) {
       level.latencyMs = latencyMs;
@@ -37,7 +47,9 @@ export class BaseLatency {
     }
     level.load = Math.min(level.load, load);
     if (!wasLimited && load > 2 * (level.load + 1)) this.ms = level.latencyMs;
-    this.ms = Math.min(this.ms, latencyMs);
+    // At the lowest of a noisy latency, the base would leave the usual one unexplained.
+    if (!hasSettled || latencyMs <= this.ms / 2) this.ms = Math.min(this.ms, latencyMs);
+    else this.ms -= Math.max(0, this.ms - latencyMs) * FALL_GAIN;
     this.#lowestMs = Math.min(this.#lowestMs, latencyMs);
     this.#previousRate = load / latencyMs;
   }
@@ -53,4 +65,5 @@ export class BaseLatency {
 }
 
 const STEP_PAUSE = 0.4;
+const FALL_GAIN = 1 / 5;
 const FLAT = 1.08;

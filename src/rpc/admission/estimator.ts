@@ -5,6 +5,8 @@
 import type { Descriptor } from "../commands/descriptor.ts";
 import { Flow, type Sample } from "./flow.ts";
 
+export const INTERVALS_PER_ROUND_TRIP = 5;
+
 /** The estimates are updated once per interval. Each flow counts in proportion to its requests in flight. */
 export class Estimator {
   inFlight = 0;
@@ -19,6 +21,8 @@ export class Estimator {
   intervalMs = 0;
   /** The mean of the flows' base latencies. It is 0 before the first response. */
   baseMs = 0;
+  /** The lowest base that has lasted for two round trips of an open window. */
+  settledBaseMs: number = Infinity;
   /** Since when the window has been limited; `Infinity` while it is not. */
   limitedAt: number = Infinity;
   /** When the store last responded, even with an error. */
@@ -30,6 +34,11 @@ export class Estimator {
   readonly #peak = { latencyMs: 0, load: 1, at: -Infinity };
   /** The responses per millisecond of the latest intervals, oldest first. */
   readonly #rates: number[] = Array(INTERVALS_PER_ROUND_TRIP).fill(0);
+
+  /** Until then, the base may be the queue of an overload that this client has joined. */
+  get hasSettled(): boolean {
+    return this.settledBaseMs < Infinity;
+  }
 
   /** The higher of the two estimates, because a client that is unsure admits. */
   get drainRate(): number {
@@ -110,7 +119,7 @@ export class Estimator {
     for (const flow of this.#flows) {
       flow?.measure();
       if (flow === undefined || flow.load === 0) continue;
-      if (flow.served > 0) flow.base.observe(flow, this.usualRate, flow.sentAt > this.limitedAt);
+      if (flow.served > 0) flow.base.observe(flow, this, flow.sentAt > this.limitedAt);
       // Most of the pending lock requests may be waiting for a lock, so only the served ones count.
       const count = Math.min(
         flow.peak,
@@ -144,7 +153,6 @@ export class Estimator {
   }
 }
 
-const INTERVALS_PER_ROUND_TRIP = 5;
 const MIN_INTERVAL_MS = 5;
 const MIN_LATENCY_MS = 0.1;
 const PEAK_MS = 2_000;

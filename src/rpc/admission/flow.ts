@@ -22,6 +22,8 @@ export class Flow implements Measurement {
   latencyMs = 0;
   load = 0;
   sentAt = 0;
+  /** The load of the request that was served last. */
+  lastLoad = 0;
   /** A moving geometric mean, so that a minority of fast requests exposes a majority of slow ones. */
   typicalMs = 0;
   totalServed = 0;
@@ -71,7 +73,8 @@ export class Flow implements Measurement {
     // A request that has overtaken others did not wait for them, and would overstate the rate of a growing queue.
     // If no queue can be growing, the others are slow for their own reasons, and the window needs room for them.
     const allowance = wasLimited || latencyMs < 2 * this.base.ms ? SLOW_ALLOWANCE : 1;
-    this.#loadSum += load * Math.min(1, (++this.totalServed - servedBefore) / flowLoad * allowance);
+    this.lastLoad = load * Math.min(1, (++this.totalServed - servedBefore) / flowLoad * allowance);
+    this.#loadSum += this.lastLoad;
     this.#sentAtSum += sentAt;
     const typicalMs = this.typicalMs || latencyMs;
     this.typicalMs = typicalMs * (latencyMs / typicalMs) ** Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);

@@ -14,6 +14,7 @@ import type { Flow, Sample } from "./flow.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
+import { NEGLIGIBLE } from "./variation.ts";
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
@@ -30,6 +31,7 @@ export interface AdmissionRequest {
   readonly attemptTimeoutMs: number;
   /** The `CommandPri` of TiKV's request context. */
   readonly priority: number | undefined;
+  readonly regionId?: bigint | undefined;
   readonly bytes: number;
   /** After this time in the queue, the error is a `timeout`, on which the caller tries another replica. */
   readonly maxWaitMs?: number | undefined;
@@ -134,9 +136,9 @@ export class Lane implements Outlet<WaitingRequest> {
 
   /** The time that a transaction should have left when it sends its first request. */
   get transactionMs(): number {
-    const { roundTrips, elsewhereMs, savedMs } = this.#transactions;
+    const { roundTrips, elsewhereMs } = this.#transactions;
     // About half of the time elsewhere precedes the first request.
-    return this.window.state === "limited" ? (this.#writeMs - savedMs) * roundTrips + elsewhereMs / 2 : 0;
+    return this.window.state === "limited" ? this.#writeMs * roundTrips + elsewhereMs / 2 : 0;
   }
 
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
@@ -146,7 +148,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const attempt = this.#attemptOf(request);
     const rank = rankOf(priority);
     if (work?.isTransaction === true) {
-      this.#transactions.onRequest(work, command, Math.max(0, estimator.baseMs - attempt.flow.base.ms), now);
+      this.#transactions.onRequest(work, command, this.#weightOf(attempt.flow), now);
     }
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
@@ -158,7 +160,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const isLate = command.cost.writesData && now + this.#writeMs > earlierDeadline(operation).at;
     const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
-      (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(rank), now));
+      (window.state === "silent" && window.sendsAhead(attempt, request.regionId, !queue.outranks(rank), now));
     return maySend ? this.#admit(request, attempt, now) : undefined;
   }
 
@@ -257,6 +259,12 @@ export class Lane implements Outlet<WaitingRequest> {
     };
   }
 
+  /** A flow's base as a part of the lane's. Latencies far below the budget count as equal. */
+  #weightOf({ base }: Flow): number {
+    const negligibleMs = this.window.budget.ms * NEGLIGIBLE;
+    return Math.min(1, (base.ms + negligibleMs) / (this.estimator.baseMs + negligibleMs));
+  }
+
   /** The latency that a request allows, given its time for this round trip. */
   #budgetOf(command: Descriptor<unknown, unknown>, rank: number, ms: number): number {
     if (rank === RANKS.high) return ms - Math.max(0, ms - this.estimator.baseMs) / 2;
@@ -296,7 +304,7 @@ export class Lane implements Outlet<WaitingRequest> {
     }
     if (work?.isTransaction === true && !work.isStarted) this.#deps.onTransaction();
     work?.start();
-    this.window.onSent(attempt, now);
+    this.window.onSent(attempt, request.regionId, now);
     return new Permit(this, request, attempt, now);
   }
 

@@ -14,7 +14,7 @@ export class SteadyState {
 
   /** Whether about as many requests are pending as then, and the store is no slower. */
   matches(pending: number, latencyMs: number): boolean {
-    return pending * NOISE > this.#pending && pending < this.#pending * HEADROOM &&
+    return pending * HEADROOM > this.#pending && pending < this.#pending * HEADROOM &&
       latencyMs < this.#latencyMs * NOISE;
   }
 

@@ -10,12 +10,12 @@ export class TransactionProfile {
   roundTrips = 1;
   /** The mean time that they spend elsewhere before they write: at PD and in their callbacks. */
   elsewhereMs = 0;
-  /** By how much the base latency of their mean request is below the lane's, as when only writes are slow. */
-  savedMs = 0;
+  /** The base latency of their mean request as a part of the lane's. It is below 1 if only writes are slow. */
+  #weight = 1;
   #updatedAt = 0;
 
   /** Records a new request. One that is parallel to another, a retry or cleanup adds no round trip. */
-  onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, savedMs: number, now: number): void {
+  onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, weight: number, now: number): void {
     if (work.idleSince === undefined || cost.endsLocks) return;
     work.elsewhereMs += now - work.idleSince;
     work.idleSince = undefined;
@@ -27,7 +27,7 @@ export class TransactionProfile {
       (now - this.#updatedAt) / Math.max(work.deadline.at - work.deadline.startedAt, 1),
     );
     this.#updatedAt = now;
-    this.savedMs += (savedMs - this.savedMs) * MEAN_GAIN;
+    this.#weight += (weight - this.#weight) * MEAN_GAIN;
     const excess = ++work.roundTrips - this.roundTrips;
     this.roundTrips += excess * (excess > 0 ? FAST_GAIN : Math.max(SLOW_GAIN, age));
     this.elsewhereMs *= 1 - age;
@@ -42,7 +42,7 @@ export class TransactionProfile {
     // The slow callbacks may be those of other transactions.
     return Math.min(
       timeoutMs,
-      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.roundTrips + this.savedMs,
+      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / Math.max(1, this.roundTrips * this.#weight),
     );
   }
 }

@@ -6,9 +6,10 @@ import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
-import { HEADROOM, Limit, NOISE } from "./limit.ts";
+import { HEADROOM, Limit, MAX_TARGET_MS, NOISE, TARGET } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
+import { NEGLIGIBLE, Variation } from "./variation.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
@@ -35,18 +36,18 @@ export class Window {
   readonly #clock: Clock;
   readonly #silence = new Silence(this.budget);
   readonly #steady = new SteadyState();
+  readonly #variation = new Variation();
   #hasQueue = false;
   #limit: Limit | undefined;
   /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
   #excessAt = -Infinity;
   #queueAt = -Infinity;
   #openedAt = 0;
-  /** The lowest base that has lasted for `SETTLED_INTERVALS` of an open window, and so needs no retest. */
-  #settledBaseMs = Infinity;
   #openIntervals = 0;
-  /** When the state was last confirmed, and when a request was last sent. */
+  /** When the state was last confirmed, and when and where a request was last sent. */
   #confirmedAt = 0;
   #sentAt = 0;
+  #sentRegionId: bigint | undefined;
 
   constructor(estimator: Estimator, clock: Clock) {
     this.#estimator = estimator;
@@ -82,8 +83,8 @@ export class Window {
     const serialSize = latencyMs > 0 ? Math.sqrt(this.budget.ms / latencyMs) : 0;
     const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize, serialSize);
     if (inFlight < size) return -Infinity;
-    // The backlog of a silence could cause the next one, so only responses make room for it.
-    if (waitingSince < this.#silence.endedAt) return Infinity;
+    // The backlog of a silence could cause the next one, so for a budget, only responses make room for it.
+    if (waitingSince < this.#silence.endedAt) return this.#silence.endedAt + this.budget.ms;
     const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
     // A wait that ends before the first response can arrive protects nothing.
     return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
@@ -96,8 +97,11 @@ export class Window {
   }
 
   /** Whether a silent window sends a new request ahead of the waiters, which have less time left for a probe. */
-  sendsAhead(attempt: Attempt, mayProbe: boolean, now: number): boolean {
-    return this.#isSpared(attempt) || (mayProbe && now >= this.#sentAt + this.#silence.probeIntervalMs);
+  sendsAhead(attempt: Attempt, regionId: bigint | undefined, mayProbe: boolean, now: number): boolean {
+    // If every probe went to one slow region, the others would stay closed.
+    const delay = regionId === this.#sentRegionId ? 1 : OTHER_REGION_PROBE_DELAY;
+    return this.#isSpared(attempt) ||
+      (mayProbe && now >= this.#sentAt + this.#silence.probeIntervalMs * delay);
   }
 
   /** Records a new request, ahead of which `waiting` others wait in the client. */
@@ -117,8 +121,10 @@ export class Window {
     this.#confirmedAt = now;
   }
 
-  onSent(attempt: Attempt, now: number): void {
-    if (!this.#silence.spares(attempt)) this.#sentAt = now;
+  onSent(attempt: Attempt, regionId: bigint | undefined, now: number): void {
+    if (this.#silence.spares(attempt)) return;
+    this.#sentAt = now;
+    this.#sentRegionId = regionId;
   }
 
   /** Records any response, even an error of the store. */
@@ -127,9 +133,12 @@ export class Window {
   }
 
   /** Lets a burst grow with each response, because all of its responses may arrive within one interval. */
-  onServed({ load, sentAt }: Sample, now: number): void {
+  onServed({ flow, sentAt }: Sample, now: number): void {
     if (this.state !== "open") return;
-    this.size = Math.max(this.size, load * Math.min(MAX_GROWTH, this.#allowedMs / (now - sentAt)));
+    // A fast read proves nothing about the queue of the writes.
+    const latencyMs = Math.max(now - sentAt, this.#estimator.latencyMs);
+    const growth = Math.min(MAX_GROWTH, this.#allowedMs / latencyMs);
+    this.size = Math.max(this.size, flow.lastLoad * growth);
   }
 
   /** Records a request that timed out and is not a straggler. */
@@ -137,8 +146,10 @@ export class Window {
     this.#steady.interrupt();
     if (!this.#silence.onTimeout(sample, now)) return;
     this.#confirmedAt = now;
+    // A base that has never settled and is too long for a distance is the queue of other clients.
+    const hasJoinedQueue = !this.#estimator.hasSettled && this.#estimator.baseMs > MAX_TARGET_MS;
     // A store that had a queue, or that goes silent whenever it gets the load, is overloaded and not frozen.
-    if (!this.#hasQueue && !this.#silence.isRelapse) return;
+    if (!this.#hasQueue && !hasJoinedQueue && !this.#silence.isRelapse) return;
     this.size = Math.max(1, this.#startLimit(now).size);
     this.#queueAt = now;
   }
@@ -146,7 +157,8 @@ export class Window {
   /** Adapts to new estimates. */
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
-    const { latencyMs, baseMs, load, rate, usualRate } = this.#estimator;
+    const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
+    this.#variation.observe(this.#estimator, this.budget.ms, now);
     this.#limit?.onInterval(now);
     if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
     else this.#steady.observe(this.#estimator, backlog.pending, Math.max(this.budget.ms, QUIET_MS));
@@ -155,10 +167,12 @@ export class Window {
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
     if (this.#isExcessive(backlog)) this.#excessAt = now;
     this.#openIntervals = state === "open" && !this.#hasQueue ? this.#openIntervals + 1 : 0;
-    if (this.#openIntervals >= SETTLED_INTERVALS) this.#settledBaseMs = Math.min(this.#settledBaseMs, baseMs);
+    if (this.#openIntervals >= SETTLED_INTERVALS) {
+      this.#estimator.settledBaseMs = Math.min(settledBaseMs, baseMs);
+    }
     if (this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
-      const isSettled = baseMs < this.#settledBaseMs * HEADROOM && this.#settledBaseMs < baseMs * HEADROOM;
+      const isSettled = baseMs < settledBaseMs * HEADROOM && settledBaseMs < baseMs * HEADROOM;
       if (isSettled) limit.endRetest();
       else if (this.#hasQueue || limit.isEffective) {
         limit.retestIfDue(backlog.isShedding, now, this.#clock.wallNow());
@@ -170,7 +184,8 @@ export class Window {
     if (state !== "open") this.#openedAt = now;
     if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
-    this.size = Math.max(grown, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
+    const varyingSize = Math.min(this.#variation.peakRate * this.budget.ms * TARGET * HEADROOM, 2 * load);
+    this.size = Math.max(grown, varyingSize, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
@@ -194,7 +209,7 @@ export class Window {
 
   #startLimit(now: number): Limit {
     this.#estimator.limitedAt = Math.min(this.#estimator.limitedAt, now);
-    return this.#limit ??= new Limit(this.#estimator, this.budget, now);
+    return this.#limit ??= new Limit(this.#estimator, this.budget, this.#variation, now);
   }
 
   #endLimit(): void {
@@ -219,7 +234,8 @@ export class Window {
       ? latencyMs * (budgetMs - baseMs) / Math.max(0, latencyMs - baseMs)
       : 0;
     const ms = Math.min(Math.max(scaledMs, budgetMs), budgetMs * HEADROOM);
-    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, MIN_OVERLOAD_REQUESTS);
+    const rate = Math.max(this.#limit?.rate ?? 0, drainRate, this.#variation.peakRate);
+    return Math.max(rate * ms, MIN_OVERLOAD_REQUESTS);
   }
 
   /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
@@ -235,9 +251,9 @@ const MIN_OPEN_SIZE = 32;
 const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
-const NEGLIGIBLE = 0.04;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
 const SETTLED_INTERVALS = 10;
+const OTHER_REGION_PROBE_DELAY = 0.75;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;
