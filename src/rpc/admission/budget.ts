@@ -16,8 +16,8 @@ export class Budget {
   }
 
   /** Failed calls cause cleanup, whose long timeouts must not displace theirs. */
-  addCleanup(ms: number): void {
-    if (this.ms === MAX_BUDGET_MS) this.ms = Math.min(this.ms, ms);
+  addCleanup(ms: number, now: number): void {
+    if (now - this.#periodStartedAt > 2 * PERIOD_MS + this.ms) this.ms = Math.min(MAX_BUDGET_MS, ms);
   }
 
   /**

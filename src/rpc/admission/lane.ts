@@ -136,9 +136,9 @@ export class Lane implements Outlet<WaitingRequest> {
 
   /** The time that a transaction should have left when it sends its first request. */
   get transactionMs(): number {
-    const { roundTrips, elsewhereMs } = this.#transactions;
+    const { weightedRoundTrips, elsewhereMs } = this.#transactions;
     // About half of the time elsewhere precedes the first request.
-    return this.window.state === "limited" ? this.#writeMs * roundTrips + elsewhereMs / 2 : 0;
+    return this.window.state === "limited" ? this.#writeMs * weightedRoundTrips + elsewhereMs / 2 : 0;
   }
 
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
@@ -153,7 +153,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
     if (rank === RANKS.high && window.state === "limited") window.budget.onHighPriority(now);
-    if (command.cost.endsLocks) window.budget.addCleanup(budgetMs);
+    if (command.cost.endsLocks) window.budget.addCleanup(budgetMs, now);
     else window.budget.add(budgetMs, estimator.baseMs, now);
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
@@ -207,8 +207,9 @@ export class Lane implements Outlet<WaitingRequest> {
     );
     const at = this.window.nextSendAt(waiter, waitingSince, timeLeftMs);
     // The holder of the lock may be in the queue.
-    const mayBeBlocked = at === Infinity && 2 * this.#lockRequests > this.estimator.inFlight;
-    return mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : at;
+    const mayBeBlocked = (at === Infinity || this.window.hasBacklogOfSilence(waitingSince)) &&
+      2 * this.#lockRequests > this.estimator.inFlight;
+    return mayBeBlocked ? Math.min(at, this.window.nextSendBesideLockWaitsAt()) : at;
   }
 
   drainMs(count: number): number {

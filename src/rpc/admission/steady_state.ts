@@ -20,6 +20,8 @@ export class SteadyState {
 
   /** Records an interval. The load is steady if it is the same in both halves of a period. */
   observe({ intervalMs, latencyMs }: Estimator, pending: number, periodMs: number): void {
+    // The lane was idle.
+    if (intervalMs > periodMs / 2) return this.interrupt();
     const sums = this.#sums;
     sums.ms += intervalMs;
     sums.pending += pending * intervalMs;

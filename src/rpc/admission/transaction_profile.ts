@@ -14,6 +14,11 @@ export class TransactionProfile {
   #weight = 1;
   #updatedAt = 0;
 
+  /** How many times the lane's latency their requests take together. */
+  get weightedRoundTrips(): number {
+    return Math.max(1, this.roundTrips * this.#weight);
+  }
+
   /** Records a new request. One that is parallel to another, a retry or cleanup adds no round trip. */
   onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, weight: number, now: number): void {
     if (work.idleSince === undefined || cost.endsLocks) return;
@@ -42,7 +47,7 @@ export class TransactionProfile {
     // The slow callbacks may be those of other transactions.
     return Math.min(
       timeoutMs,
-      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / Math.max(1, this.roundTrips * this.#weight),
+      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.weightedRoundTrips,
     );
   }
 }

@@ -83,11 +83,15 @@ export class Window {
     const serialSize = latencyMs > 0 ? Math.sqrt(this.budget.ms / latencyMs) : 0;
     const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize, serialSize);
     if (inFlight < size) return -Infinity;
-    // The backlog of a silence could cause the next one, so for a budget, only responses make room for it.
-    if (waitingSince < this.#silence.endedAt) return this.#silence.endedAt + this.budget.ms;
     const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
+    // The backlog of a silence could cause the next one, so for a budget, only responses make room for it.
+    if (this.hasBacklogOfSilence(waitingSince)) return this.#silence.endedAt + this.budget.ms + waitMs;
     // A wait that ends before the first response can arrive protects nothing.
     return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
+  }
+
+  hasBacklogOfSilence(waitingSince: number): boolean {
+    return this.state === "open" && waitingSince < this.#silence.endedAt;
   }
 
   /** Like `nextSendAt()`, for a window that is full of requests that may be waiting for a lock. */

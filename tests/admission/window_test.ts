@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+// Sequences that the generated scenes do not reach.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ManualClock } from "../../src/playground/mod.ts";
+import { Budget } from "../../src/rpc/admission/budget.ts";
+import { Estimator } from "../../src/rpc/admission/estimator.ts";
+import { Flow } from "../../src/rpc/admission/flow.ts";
+import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
+import { Window } from "../../src/rpc/admission/window.ts";
+
+test("the backlog of a silence is released in steps if no response follows", () => {
+  const estimator = new Estimator();
+  const window = new Window(estimator, new ManualClock());
+  const flow = new Flow(false);
+  const request = { flow, timeoutMs: 1_000, sequence: 1, sentAt: 0, load: 1, flowLoad: 1, servedBefore: 0 };
+  window.budget.add(1_000, 0, 0);
+  for (let count = 0; count < 32; count++) estimator.onSent(flow);
+  window.onTimeout(request, 1_000);
+  assert.equal(window.state, "silent");
+  window.onResponse(request, 2_000);
+  const firstAt = window.nextSendAt(request, 1_500, 1_000);
+  assert.ok(firstAt >= 3_000 && firstAt < 4_000, `${firstAt}`);
+  for (let count = 0; count < 32; count++) estimator.onSent(flow);
+  assert.ok(window.nextSendAt(request, 1_500, 1_000) > firstAt);
+});
+
+test("a short budget expires in a lane that sees only cleanup", () => {
+  const budget = new Budget();
+  budget.add(20, 1, 0);
+  budget.addCleanup(5_000, 100);
+  assert.equal(budget.ms, 20);
+  budget.addCleanup(5_000, 3_000);
+  assert.equal(budget.ms, 5_000);
+});
+
+test("bursts with idle time between them are not a steady state", () => {
+  const steady = new SteadyState();
+  const estimator = Object.assign(new Estimator(), { intervalMs: 30_000, latencyMs: 100 });
+  for (let burst = 0; burst < 3; burst++) steady.observe(estimator, 1_000, 1_000);
+  assert.equal(steady.matches(1_000, 100), false);
+});
