@@ -6,7 +6,6 @@ import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import { FALL_RATIO, type Variation } from "./variation.ts";
 
-export const TARGET = 0.22;
 /** Above the longest usual round trip. */
 export const MAX_TARGET_MS = 600;
 export const NOISE = 1.15;
@@ -120,6 +119,7 @@ export class Limit {
   }
 }
 
+const TARGET = 0.22;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
 const LEAST_LOAD = 3;

@@ -6,7 +6,7 @@ import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
-import { HEADROOM, Limit, MAX_TARGET_MS, NOISE, TARGET } from "./limit.ts";
+import { HEADROOM, Limit, MAX_TARGET_MS, NOISE } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
 import { NEGLIGIBLE, Variation } from "./variation.ts";
@@ -188,8 +188,7 @@ export class Window {
     if (state !== "open") this.#openedAt = now;
     if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
-    const varyingSize = Math.min(this.#variation.peakRate * this.budget.ms * TARGET * HEADROOM, 2 * load);
-    this.size = Math.max(grown, varyingSize, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
+    this.size = Math.max(grown, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
@@ -238,8 +237,7 @@ export class Window {
       ? latencyMs * (budgetMs - baseMs) / Math.max(0, latencyMs - baseMs)
       : 0;
     const ms = Math.min(Math.max(scaledMs, budgetMs), budgetMs * HEADROOM);
-    const rate = Math.max(this.#limit?.rate ?? 0, drainRate, this.#variation.peakRate);
-    return Math.max(rate * ms, MIN_OVERLOAD_REQUESTS);
+    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, MIN_OVERLOAD_REQUESTS);
   }
 
   /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
