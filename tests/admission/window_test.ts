@@ -16,13 +16,13 @@ test("the backlog of a silence is released in steps if no response follows", () 
   const flow = new Flow(false);
   const request = { flow, timeoutMs: 1_000, sequence: 1, sentAt: 0, load: 1, flowLoad: 1, servedBefore: 0 };
   window.budget.add(1_000, 0, 0);
-  for (let count = 0; count < 32; count++) estimator.onSent(flow);
+  for (let count = 0; count < 32; count++) estimator.onSent(flow, 0);
   window.onTimeout(request, 1_000);
   assert.equal(window.state, "silent");
   window.onResponse(request, 2_000);
   const firstAt = window.nextSendAt(request, 1_500, 1_000);
   assert.ok(firstAt >= 3_000 && firstAt < 4_000, `${firstAt}`);
-  for (let count = 0; count < 32; count++) estimator.onSent(flow);
+  for (let count = 0; count < 32; count++) estimator.onSent(flow, 0);
   assert.ok(window.nextSendAt(request, 1_500, 1_000) > firstAt);
 });
 

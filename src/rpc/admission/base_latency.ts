@@ -26,17 +26,17 @@ export class BaseLatency {
   readonly #level = { latencyMs: 0, load: 0 };
 
   /**
-   * Follows the latency down. Without a limit, also follows a rise that the load does not explain. With one, the load
+   * Follows the latency down. If `mayRise`, also follows a rise that the load does not explain. Under a limit, the load
    * says nothing, because it changes whenever clients trade shares of the same queue.
    */
   observe(
     { latencyMs, load, pauseMs }: Measurement,
     { usualRate, hasSettled }: StoreHistory,
-    wasLimited: boolean,
+    mayRise: boolean,
   ): void {
     const level = this.#level;
     const ownMs = load / Math.max(usualRate, this.#previousRate);
-    if (!wasLimited && ownMs < latencyMs / 2) {
+    if (mayRise && ownMs < latencyMs / 2) {
       // A step also pauses the responses, and too low a base would make the rest of it look like a queue.
       const steppedMs = pauseMs > latencyMs * STEP_PAUSE ? level.latencyMs + pauseMs : 0;
       this.ms = Math.max(this.ms, latencyMs - ownMs, Math.min(steppedMs, latencyMs));
@@ -46,7 +46,7 @@ export class BaseLatency {
       level.load = load;
     }
     level.load = Math.min(level.load, load);
-    if (!wasLimited && load > 2 * (level.load + 1)) this.ms = level.latencyMs;
+    if (mayRise && load > 2 * (level.load + 1)) this.ms = level.latencyMs;
     // At the lowest of a noisy latency, the base would leave the usual one unexplained.
     if (!hasSettled || latencyMs <= this.ms / 2) this.ms = Math.min(this.ms, latencyMs);
     else this.ms -= Math.max(0, this.ms - latencyMs) * FALL_GAIN;

@@ -4,10 +4,11 @@
 
 import type { Descriptor } from "../commands/descriptor.ts";
 import { Flow, type Sample } from "./flow.ts";
+import { Saturation } from "./saturation.ts";
 
 export const INTERVALS_PER_ROUND_TRIP = 5;
 
-/** The estimates are updated once per interval. Each flow counts in proportion to its requests in flight. */
+/** The estimates are updated once per interval. Each flow counts in proportion to its recent requests in flight. */
 export class Estimator {
   inFlight = 0;
   /** The means of the requests that were last served; see `Sample`. */
@@ -27,6 +28,9 @@ export class Estimator {
   limitedAt: number = Infinity;
   /** When the store last responded, even with an error. */
   respondedAt: number = -Infinity;
+  /** The consecutive intervals in which `Saturation` has explained the latency of a flow. */
+  saturatedIntervals = 0;
+  readonly #saturation = new Saturation();
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
   #startedAt = -Infinity;
@@ -70,9 +74,9 @@ export class Estimator {
   }
 
   /** Counts a request, and returns its sequence number. */
-  onSent(flow: Flow): number {
+  onSent(flow: Flow, now: number): number {
     this.inFlight++;
-    return flow.onSent();
+    return flow.onSent(now);
   }
 
   /** Ends a request that is not a straggler. */
@@ -92,7 +96,7 @@ export class Estimator {
   }
 
   /** Measures a request after `onEnded()`. Returns whether that completed an interval. */
-  onServed(sample: Sample, now: number): boolean {
+  onServed(sample: Sample, budgetMs: number, now: number): boolean {
     const latencyMs = Math.max(now - sample.sentAt, MIN_LATENCY_MS);
     const { flow } = sample;
     flow.onServed(sample, latencyMs, sample.sentAt > this.limitedAt, now);
@@ -109,22 +113,35 @@ export class Estimator {
     }
     this.intervalMs = now - this.#startedAt;
     this.#startedAt = now;
+    this.#measureFlows(budgetMs, now);
     this.#measureMeans();
     this.#measureUsualRate();
     return true;
   }
 
-  #measureMeans(): void {
-    let [weight, latencyMs, baseMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0, 0];
+  #measureFlows(budgetMs: number, now: number): void {
+    const saturation = this.#saturation;
+    saturation.observe(this.#flows, budgetMs, now);
+    let isSaturated = false;
     for (const flow of this.#flows) {
       flow?.measure();
       if (flow === undefined || flow.load === 0) continue;
-      if (flow.served > 0) flow.base.observe(flow, this, flow.sentAt > this.limitedAt);
+      const waitedMs = flow.waitedMs(now);
+      if (saturation.explains(flow, waitedMs)) flow.latencyMs = Math.max(flow.latencyMs, waitedMs);
+      const isQueue = saturation.explains(flow, flow.latencyMs);
+      if (flow.served > 0) flow.base.observe(flow, this, !isQueue && flow.sentAt <= this.limitedAt);
+      isSaturated ||= isQueue;
+    }
+    this.saturatedIntervals = isSaturated ? this.saturatedIntervals + 1 : 0;
+  }
+
+  #measureMeans(): void {
+    let [weight, latencyMs, baseMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0, 0];
+    for (const flow of this.#flows) {
+      if (flow === undefined || flow.load === 0) continue;
       // Most of the pending lock requests may be waiting for a lock, so only the served ones count.
-      const count = Math.min(
-        flow.peak,
-        flow.hasLockWaits ? flow.served * INTERVALS_PER_ROUND_TRIP : Infinity,
-      );
+      const maxCount = flow.hasLockWaits ? flow.served * INTERVALS_PER_ROUND_TRIP : Infinity;
+      const count = flow.weigh(Math.min(flow.peak, maxCount), this.intervalMs);
       weight += count;
       baseMs += count * flow.base.ms;
       latencyMs += count * flow.latencyMs;

@@ -18,6 +18,8 @@ export class Flow implements Measurement {
   /** The most requests in flight, and the number served, in the current interval. */
   peak = 0;
   served = 0;
+  /** How much it counts in the lane's estimates; see `weigh()`. */
+  weight = 0;
   /** The means of the requests served in the latest interval that had any. `load` is 0 while the flow is idle. */
   latencyMs = 0;
   load = 0;
@@ -30,6 +32,8 @@ export class Flow implements Measurement {
   servedAt: number = -Infinity;
   pauseMs = 0;
   #pauseEndedAt = -Infinity;
+  /** Since when it has had requests in flight. */
+  #busySince = 0;
   #latencySumMs = 0;
   #loadSum = 0;
   #sentAtSum = 0;
@@ -44,7 +48,8 @@ export class Flow implements Measurement {
   }
 
   /** Counts a request, and returns its sequence number. */
-  onSent(): number {
+  onSent(now: number): number {
+    if (this.inFlight === 0) this.#busySince = now;
     this.peak = Math.max(this.peak, ++this.inFlight);
     return ++this.#sequence;
   }
@@ -95,11 +100,26 @@ export class Flow implements Measurement {
 
   /** Updates the means. Those of a flow that only waits stay as they are, because TiKV responds in batches. */
   measure(): void {
-    if (this.peak === 0) this.load = 0;
+    if (this.peak === 0 && this.weight < 1) this.load = 0;
     if (this.served === 0) return;
     this.latencyMs = this.#latencySumMs / this.served;
     this.load = this.#loadSum / this.served;
     this.sentAt = this.#sentAtSum / this.served;
+  }
+
+  /** How long its requests have waited without any being served; 0 if they may be waiting for a lock. */
+  waitedMs(now: number): number {
+    if (this.served > 0 || this.inFlight === 0 || this.hasLockWaits) return 0;
+    return now - Math.max(this.#busySince, this.servedAt);
+  }
+
+  /**
+   * Updates and returns the weight. It falls gradually, because transactions fill a window with reads and writes in
+   * turns, and the rate of the reads alone would admit more than can commit.
+   */
+  weigh(count: number, intervalMs: number): number {
+    const decay = Math.exp(-intervalMs / this.latencyMs / WEIGHT_ROUND_TRIPS);
+    return this.weight = Math.max(count, this.weight * decay);
   }
 
   startInterval(): void {
@@ -127,3 +147,4 @@ export interface Sample {
 const STRAGGLER_AGE = 2;
 const SLOW_ALLOWANCE = 2 * STRAGGLER_AGE;
 const TYPICAL_GAIN = 4;
+const WEIGHT_ROUND_TRIPS = 3;

@@ -13,8 +13,8 @@ import { Estimator } from "./estimator.ts";
 import type { Flow, Sample } from "./flow.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
+import { NEGLIGIBLE } from "./thresholds.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
-import { NEGLIGIBLE } from "./variation.ts";
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
@@ -66,7 +66,7 @@ export class Permit implements Sample, Attempt {
     this.work = operation.existingWork;
     this.flow = flow;
     this.timeoutMs = timeoutMs;
-    this.sequence = estimator.onSent(this.flow);
+    this.sequence = estimator.onSent(this.flow, now);
     this.load = estimator.inFlight;
     this.flowLoad = this.flow.inFlight;
     this.servedBefore = this.flow.totalServed;
@@ -313,7 +313,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const { estimator, window, queue } = this;
     if (permit.work?.isTransaction === true) permit.work.idleSince = now;
     if (permit.flow.isStraggler(permit)) return;
-    if (estimator.onServed(permit, now)) {
+    if (estimator.onServed(permit, window.budget.ms, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
       const pending = estimator.inFlight + queue.length + this.#deps.waitingBefore(this);
       window.onInterval({ demand, pending, isShedding: this.isShedding || queue.hasRejected(now) }, now);

@@ -4,11 +4,11 @@
 
 import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
+import { NOISE } from "./thresholds.ts";
 import { FALL_RATIO, type Variation } from "./variation.ts";
 
 /** Above the longest usual round trip. */
 export const MAX_TARGET_MS = 600;
-export const NOISE = 1.15;
 export const HEADROOM = 1.3;
 
 export class Limit {

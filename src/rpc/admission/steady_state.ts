@@ -3,7 +3,8 @@
 // looks like a lasting overload. Only its past shows that all of its calls could succeed.
 
 import type { Estimator } from "./estimator.ts";
-import { HEADROOM, NOISE } from "./limit.ts";
+import { HEADROOM } from "./limit.ts";
+import { NOISE } from "./thresholds.ts";
 
 export class SteadyState {
   #pending = 0;

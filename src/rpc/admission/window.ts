@@ -6,10 +6,11 @@ import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
-import { HEADROOM, Limit, MAX_TARGET_MS, NOISE } from "./limit.ts";
+import { HEADROOM, Limit, MAX_TARGET_MS } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { NEGLIGIBLE, Variation } from "./variation.ts";
+import { isQueued, NEGLIGIBLE, SETTLED_INTERVALS } from "./thresholds.ts";
+import { Variation } from "./variation.ts";
 
 /**
  * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
@@ -166,7 +167,7 @@ export class Window {
     this.#limit?.onInterval(now);
     if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
     else this.#steady.observe(this.#estimator, backlog.pending, Math.max(this.budget.ms, QUIET_MS));
-    this.#hasQueue = latencyMs > Math.max(baseMs * NOISE, baseMs + this.budget.ms * NEGLIGIBLE);
+    this.#hasQueue = isQueued(latencyMs, baseMs, this.budget.ms);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
     if (this.#isExcessive(backlog)) this.#excessAt = now;
@@ -255,7 +256,6 @@ const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
-const SETTLED_INTERVALS = 10;
 const OTHER_REGION_PROBE_DELAY = 0.75;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;

@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+// What separates a change in latency from noise. See `docs/contributing/admission.md`.
+
+/** Latencies within this factor are equal. */
+export const NOISE = 1.15;
+/** A latency below this part of the budget is harmless. */
+export const NEGLIGIBLE = 0.04;
+/** A condition that lasts for this many intervals is not a coincidence. */
+export const SETTLED_INTERVALS = 10;
+
+/** Whether a latency is clearly above its base. */
+export function isQueued(latencyMs: number, baseMs: number, budgetMs: number): boolean {
+  return latencyMs > Math.max(baseMs * NOISE, baseMs + budgetMs * NEGLIGIBLE);
+}
