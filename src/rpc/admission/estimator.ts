@@ -28,9 +28,8 @@ export class Estimator {
   limitedAt: number = Infinity;
   /** When the store last responded, even with an error. */
   respondedAt: number = -Infinity;
-  /** The consecutive intervals in which `Saturation` has explained the latency of a flow. */
-  saturatedIntervals = 0;
-  readonly #saturation = new Saturation();
+  /** By priority, with holes. */
+  readonly #saturations: (Saturation | undefined)[] = [];
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
   #startedAt = -Infinity;
@@ -68,7 +67,8 @@ export class Estimator {
   flow({ isWrite, cost: { writesData } }: Descriptor<unknown, unknown>, priority = 0): Flow {
     const hasLockWaits = isWrite && !writesData;
     const index = priority * 3 + (hasLockWaits ? 2 : writesData ? 1 : 0);
-    const flow = this.#flows[index] ??= new Flow(hasLockWaits);
+    const flow = this.#flows[index] ??= new Flow(hasLockWaits, writesData);
+    if (!isWrite) this.#saturations[priority] ??= new Saturation(flow);
     if (writesData) flow.lockFlow ??= this.#flows[priority * 3 + 2];
     return flow;
   }
@@ -120,19 +120,17 @@ export class Estimator {
   }
 
   #measureFlows(budgetMs: number, now: number): void {
-    const saturation = this.#saturation;
-    saturation.observe(this.#flows, budgetMs, now);
-    let isSaturated = false;
+    for (const saturation of this.#saturations) saturation?.observe(this.intervalMs, budgetMs, now);
+    const isQueue = (flow: Flow, latencyMs: number): boolean =>
+      flow.writesData && this.#saturations.some((saturation) => saturation?.explains(latencyMs, now));
     for (const flow of this.#flows) {
       flow?.measure();
       if (flow === undefined || flow.load === 0) continue;
-      const waitedMs = flow.waitedMs(now);
-      if (saturation.explains(flow, waitedMs)) flow.latencyMs = Math.max(flow.latencyMs, waitedMs);
-      const isQueue = saturation.explains(flow, flow.latencyMs);
-      if (flow.served > 0) flow.base.observe(flow, this, !isQueue && flow.sentAt <= this.limitedAt);
-      isSaturated ||= isQueue;
+      const latencyMs = Math.max(flow.latencyMs, flow.waitedMs(now));
+      const isSaturated = isQueue(flow, latencyMs);
+      if (isSaturated) flow.latencyMs = latencyMs;
+      if (flow.served > 0) flow.base.observe(flow, this, !isSaturated && flow.sentAt <= this.limitedAt);
     }
-    this.saturatedIntervals = isSaturated ? this.saturatedIntervals + 1 : 0;
   }
 
   #measureMeans(): void {
@@ -141,7 +139,9 @@ export class Estimator {
       if (flow === undefined || flow.load === 0) continue;
       // Most of the pending lock requests may be waiting for a lock, so only the served ones count.
       const maxCount = flow.hasLockWaits ? flow.served * INTERVALS_PER_ROUND_TRIP : Infinity;
-      const count = flow.weigh(Math.min(flow.peak, maxCount), this.intervalMs);
+      const isSlowWrite = flow.writesData &&
+        this.#saturations.some((reads) => reads?.isSeparateQueue(flow.latencyMs));
+      const count = flow.weigh(Math.min(flow.peak, maxCount), this.intervalMs, isSlowWrite);
       weight += count;
       baseMs += count * flow.base.ms;
       latencyMs += count * flow.latencyMs;

@@ -10,6 +10,7 @@ import { BaseLatency, type Measurement } from "./base_latency.ts";
  */
 export class Flow implements Measurement {
   readonly hasLockWaits: boolean;
+  readonly writesData: boolean;
   readonly base: BaseLatency = new BaseLatency();
   /** The pending requests, without the stragglers. */
   inFlight = 0;
@@ -34,6 +35,7 @@ export class Flow implements Measurement {
   #pauseEndedAt = -Infinity;
   /** Since when it has had requests in flight. */
   #busySince = 0;
+  #idleMs = 0;
   #latencySumMs = 0;
   #loadSum = 0;
   #sentAtSum = 0;
@@ -43,7 +45,8 @@ export class Flow implements Measurement {
   /** The next requests to become stragglers: those sent by `at`, of which `count` are still pending. */
   readonly #cohort = { sequence: 0, at: -Infinity, count: 0 };
 
-  constructor(hasLockWaits: boolean) {
+  constructor(hasLockWaits: boolean, writesData: boolean) {
+    this.writesData = writesData;
     this.hasLockWaits = hasLockWaits;
   }
 
@@ -107,17 +110,19 @@ export class Flow implements Measurement {
     this.sentAt = this.#sentAtSum / this.served;
   }
 
-  /** How long its requests have waited without any being served; 0 if they may be waiting for a lock. */
+  /** How long its requests have waited without any being served. */
   waitedMs(now: number): number {
-    if (this.served > 0 || this.inFlight === 0 || this.hasLockWaits) return 0;
+    if (this.served > 0 || this.inFlight === 0) return 0;
     return now - Math.max(this.#busySince, this.servedAt);
   }
 
   /**
-   * Updates and returns the weight. It falls gradually, because transactions fill a window with reads and writes in
-   * turns, and the rate of the reads alone would admit more than can commit.
+   * Updates and returns the weight. That of slow writes falls gradually, because transactions fill a window with reads
+   * and writes in turns, and the rate of the reads alone would admit more than can commit.
    */
-  weigh(count: number, intervalMs: number): number {
+  weigh(count: number, intervalMs: number, isSlowWrite: boolean): number {
+    this.#idleMs = this.peak > 0 ? 0 : this.#idleMs + intervalMs;
+    if (!isSlowWrite || this.#idleMs > MAX_IDLE_MS) return this.weight = count;
     const decay = Math.exp(-intervalMs / this.latencyMs / WEIGHT_ROUND_TRIPS);
     return this.weight = Math.max(count, this.weight * decay);
   }
@@ -148,3 +153,4 @@ const STRAGGLER_AGE = 2;
 const SLOW_ALLOWANCE = 2 * STRAGGLER_AGE;
 const TYPICAL_GAIN = 4;
 const WEIGHT_ROUND_TRIPS = 3;
+const MAX_IDLE_MS = 1_000;

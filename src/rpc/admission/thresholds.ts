@@ -5,8 +5,8 @@
 export const NOISE = 1.15;
 /** A latency below this part of the budget is harmless. */
 export const NEGLIGIBLE = 0.04;
-/** A condition that lasts for this many intervals is not a coincidence. */
-export const SETTLED_INTERVALS = 10;
+/** How long the earlier behavior of a store counts. */
+export const MEMORY_BUDGETS = 8;
 
 /** Whether a latency is clearly above its base. */
 export function isQueued(latencyMs: number, baseMs: number, budgetMs: number): boolean {

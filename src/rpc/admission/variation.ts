@@ -3,7 +3,7 @@
 // because a base follows the troughs. Unlike a queue, it also falls while the load stays the same.
 
 import { type Estimator, INTERVALS_PER_ROUND_TRIP } from "./estimator.ts";
-import { NEGLIGIBLE, SETTLED_INTERVALS } from "./thresholds.ts";
+import { MEMORY_BUDGETS, NEGLIGIBLE } from "./thresholds.ts";
 
 /** A fall to this part of a latency is more than noise. */
 export const FALL_RATIO = 0.6;
@@ -17,11 +17,7 @@ export class Variation {
   readonly #intervals: Pick<Estimator, "latencyMs" | "load">[] = [];
 
   /** Records an interval. */
-  observe(
-    { latencyMs, load, rate, intervalMs, saturatedIntervals }: Estimator,
-    budgetMs: number,
-    now: number,
-  ): void {
+  observe({ latencyMs, load, rate, intervalMs }: Estimator, budgetMs: number, now: number): void {
     const negligibleMs = budgetMs * NEGLIGIBLE;
     const memoryMs = budgetMs * MEMORY_BUDGETS;
     // One fast response of an idle store says little about the rate that it can sustain.
@@ -31,11 +27,7 @@ export class Variation {
       const explainedMs = earlier.latencyMs * Math.min(1, load / earlier.load);
       if (latencyMs < (explainedMs - negligibleMs) * FALL_RATIO) this.#fellAt = now;
     }
-    // The batches of a saturated store also make its latency fall.
-    if (saturatedIntervals >= SETTLED_INTERVALS) this.#fellAt = -Infinity;
     if (this.#intervals.push({ latencyMs, load }) > INTERVALS_PER_ROUND_TRIP) this.#intervals.shift();
     this.peakRate = now - this.#fellAt < memoryMs ? this.#highestRate : 0;
   }
 }
-
-const MEMORY_BUDGETS = 8;

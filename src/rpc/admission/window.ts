@@ -9,7 +9,7 @@ import type { Sample } from "./flow.ts";
 import { HEADROOM, Limit, MAX_TARGET_MS } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { isQueued, NEGLIGIBLE, SETTLED_INTERVALS } from "./thresholds.ts";
+import { isQueued, NEGLIGIBLE } from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
@@ -256,6 +256,7 @@ const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
+const SETTLED_INTERVALS = 10;
 const OTHER_REGION_PROBE_DELAY = 0.75;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;

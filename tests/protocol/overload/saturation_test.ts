@@ -12,26 +12,21 @@ const SEEDS = 12;
 const { run } = WORKLOADS["optimistic transactions"];
 
 /** A read waits for a small part of the store's backlog. A write waits for all of it, and for the end of its batch. */
-function shareCpu({ cluster, clock }: VirtualCluster, draw: Draw): void {
+function shareCpu(fixture: VirtualCluster, draw: Draw): void {
+  const { clock } = fixture;
   const [readCost, readWait] = [draw.between(0.2, 0.35), draw.between(0.15, 0.35)];
   let [freeAt, batchEndsAt] = [0, 0];
   const addWork = (cost: number): number => {
     freeAt = Math.max(freeAt, clock.now()) + cost * 1_000 / TRANSACTIONS_PER_SECOND;
     return freeAt - clock.now();
   };
-  cluster.faults.add({ method: "KvGet" }, {
-    type: "delay",
-    get ms(): number {
-      return addWork(readCost) * readWait * draw.between(0.5, 1.5);
-    },
+  delay(fixture, "KvGet", () => {
+    return addWork(readCost) * readWait * draw.between(0.5, 1.5);
   });
-  cluster.faults.add({ method: "KvPrewrite" }, {
-    type: "delay",
-    get ms(): number {
-      const backlogMs = addWork(1 - readCost);
-      if (freeAt > batchEndsAt) batchEndsAt = freeAt + backlogMs * draw.between(0.2, 1);
-      return batchEndsAt - clock.now();
-    },
+  delay(fixture, "KvPrewrite", () => {
+    const backlogMs = addWork(1 - readCost);
+    if (freeAt > batchEndsAt) batchEndsAt = freeAt + backlogMs * draw.between(0.2, 1);
+    return batchEndsAt - clock.now();
   });
 }
 
@@ -66,3 +61,42 @@ test(
     assert.ok(results.every(({ goodput, undetermined }) => goodput >= 0.6 && undetermined < 0.05), report);
   },
 );
+
+function delay({ cluster }: VirtualCluster, method: "KvGet" | "KvPrewrite", drawMs: () => number): void {
+  cluster.faults.add({ method }, {
+    type: "delay",
+    get ms(): number {
+      return drawMs();
+    },
+  });
+}
+
+test("noisy reads do not make slow writes look like a queue", { timeout: 600_000 }, async () => {
+  for (let seed = 1; seed <= 6; seed++) {
+    await withVirtualCluster(async (fixture) => {
+      const draw = new Draw(seed);
+      const client = await fixture.open({ timeoutMs: 2_000 });
+      const [readMs, writeMs] = [draw.between(100, 300), draw.between(800, 1_200)];
+      const slowAt = fixture.clock.now() + 3_000;
+      delay(fixture, "KvGet", () => draw.between(2, readMs));
+      delay(fixture, "KvPrewrite", () => fixture.clock.now() < slowAt ? 10 : writeMs);
+      const records = await offerLoad(fixture, [[100, 10]], (index) => run(client, index));
+      assert.deepEqual(countOutcomes(records), { ok: records.length }, `seed ${seed}`);
+    }, { stores: 1 });
+  }
+});
+
+test("slow writes that have ended do not limit later reads", { timeout: 600_000 }, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 2_000 });
+    const read = (index: number): Promise<unknown> => client.transaction((txn) => txn.get(`r${index}`));
+    delay(fixture, "KvGet", () => 300);
+    await offerLoad(fixture, [[20, 1]], (index) => run(client, index));
+    delay(fixture, "KvPrewrite", () => 1_500);
+    await Promise.allSettled(
+      Array.from({ length: 100 }, (_, index) => client.transaction((txn) => txn.put(`w${index}`, "v"))),
+    );
+    const records = await offerLoad(fixture, [[20, 3], [500, 5]], read);
+    assert.deepEqual(countOutcomes(records), { ok: records.length });
+  }, { stores: 1 });
+});
