@@ -13,7 +13,7 @@ import { Window } from "../../src/rpc/admission/window.ts";
 test("the backlog of a silence is released in steps if no response follows", () => {
   const estimator = new Estimator();
   const window = new Window(estimator, new ManualClock());
-  const flow = new Flow(false);
+  const flow = new Flow(false, false);
   const request = { flow, timeoutMs: 1_000, sequence: 1, sentAt: 0, load: 1, flowLoad: 1, servedBefore: 0 };
   window.budget.add(1_000, 0, 0);
   for (let count = 0; count < 32; count++) estimator.onSent(flow, 0);
