@@ -121,13 +121,12 @@ export class Estimator {
 
   #measureFlows(budgetMs: number, now: number): void {
     for (const saturation of this.#saturations) saturation?.observe(this.intervalMs, budgetMs, now);
-    const isQueue = (flow: Flow, latencyMs: number): boolean =>
-      flow.writesData && this.#saturations.some((saturation) => saturation?.explains(latencyMs, now));
     for (const flow of this.#flows) {
       flow?.measure();
       if (flow === undefined || flow.load === 0) continue;
       const latencyMs = Math.max(flow.latencyMs, flow.waitedMs(now));
-      const isSaturated = isQueue(flow, latencyMs);
+      const isSaturated = flow.writesData &&
+        this.#saturations.some((reads) => reads?.explains(latencyMs, now));
       if (isSaturated) flow.latencyMs = latencyMs;
       if (flow.served > 0) flow.base.observe(flow, this, !isSaturated && flow.sentAt <= this.limitedAt);
     }

@@ -20,7 +20,7 @@ export class Flow implements Measurement {
   peak = 0;
   served = 0;
   /** How much it counts in the lane's estimates; see `weigh()`. */
-  weight = 0;
+  #weight = 0;
   /** The means of the requests served in the latest interval that had any. `load` is 0 while the flow is idle. */
   latencyMs = 0;
   load = 0;
@@ -103,7 +103,7 @@ export class Flow implements Measurement {
 
   /** Updates the means. Those of a flow that only waits stay as they are, because TiKV responds in batches. */
   measure(): void {
-    if (this.peak === 0 && this.weight < 1) this.load = 0;
+    if (this.peak === 0 && this.#weight < 1) this.load = 0;
     if (this.served === 0) return;
     this.latencyMs = this.#latencySumMs / this.served;
     this.load = this.#loadSum / this.served;
@@ -122,9 +122,9 @@ export class Flow implements Measurement {
    */
   weigh(count: number, intervalMs: number, isSlowWrite: boolean): number {
     this.#idleMs = this.peak > 0 ? 0 : this.#idleMs + intervalMs;
-    if (!isSlowWrite || this.#idleMs > MAX_IDLE_MS) return this.weight = count;
+    if (!isSlowWrite || this.#idleMs > MAX_IDLE_MS) return this.#weight = count;
     const decay = Math.exp(-intervalMs / this.latencyMs / WEIGHT_ROUND_TRIPS);
-    return this.weight = Math.max(count, this.weight * decay);
+    return this.#weight = Math.max(count, this.#weight * decay);
   }
 
   startInterval(): void {
