@@ -84,6 +84,8 @@ export class AbandonedLockRequests {
   readonly #txn: TxnContext;
   readonly #deps: AbandonedLockDependencies;
   readonly #keysWithoutResponse = new KeySet();
+  /** The rollback records that are being written, by key. The promises never reject. */
+  readonly #fences = new KeyMap<Promise<void>>();
   #txnOutcome: TxnEndState | undefined;
 
   constructor(deps: AbandonedLockDependencies) {
@@ -155,10 +157,26 @@ export class AbandonedLockRequests {
     for (const key of keys) this.#keysWithoutResponse.add(key);
   }
 
+  /** Repeats the write of another caller only if that fails, because the store is probably overloaded. */
   async #fenceLostRequests(operation: Operation): Promise<void> {
-    const keys = [...this.#keysWithoutResponse];
-    if (keys.length > 0) await writeRollbacks(this.#txn, keys, operation);
-    for (const key of keys) this.#keysWithoutResponse.delete(key);
+    while (this.hasLost) {
+      const lost = [...this.#keysWithoutResponse];
+      const keys = lost.filter((key) => !this.#fences.has(key));
+      if (keys.length > 0) await this.#fence(keys, operation);
+      else await operation.deadline.race(Promise.all(this.#fences.values()), "release locks");
+    }
+  }
+
+  async #fence(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    for (const key of keys) this.#fences.set(key, promise);
+    try {
+      await writeRollbacks(this.#txn, keys, operation);
+      for (const key of keys) this.#keysWithoutResponse.delete(key);
+    } finally {
+      for (const key of keys) this.#fences.delete(key);
+      resolve();
+    }
   }
 
   async #awaitResponse(
