@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk } from "./contract.ts";
 import { runScene } from "./run.ts";
-import { Draw, type Load, type Scene } from "./scene.ts";
+import { Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
 /** This scene misses rule 3 narrowly, and only its loss is bounded; see "Where it falls short" in the manual. */
@@ -67,6 +67,29 @@ for (let seed = 1; seed <= 4; seed++) {
     assert.ok(goodput >= 0.8, `${goodput}`);
   });
 }
+
+test("long transactions that start together do not keep timing out", SLOW, async () => {
+  const goodputs: number[] = [];
+  for (let seed = 1; seed <= 8; seed++) {
+    const draw = new Draw(seed);
+    const timeoutMs = draw.log(600, 4_000);
+    const perTimeout = draw.log(60, 120);
+    const capacity = perTimeout * WORKLOADS.long.requests * 1_000 / timeoutMs;
+    const clients = Array.from({ length: draw.int(2, 4) }, () => true);
+    const callers = Math.round(perTimeout * draw.between(1.3, 2) / clients.length);
+    const to = 8 * timeoutMs;
+    const scene = sceneOf(
+      { seed, clients, roundTripMs: draw.log(0.3, 3), capacity, to, disturbance: undefined },
+      { workload: "long", timeoutMs, pace: { callers } },
+    );
+    const { calls } = await runScene(scene, true);
+    const goodput = countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to)) / 4 / perTimeout;
+    goodputs.push(goodput);
+  }
+  assert.ok(goodputs.reduce((sum, goodput) => sum + goodput) / goodputs.length >= 0.8, `${goodputs}`);
+  // A scene can still miss rule 4, but must not collapse; see "Where it falls short" in the manual.
+  assert.ok(Math.min(...goodputs) >= 0.6, `${goodputs}`);
+});
 
 for (let seed = 1; seed <= 16; seed++) {
   test(`a distant client recovers from a hiccup in its first round trips (seed ${seed})`, SLOW, async () => {

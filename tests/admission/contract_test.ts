@@ -34,6 +34,12 @@ const REGRESSIONS = [
   100039,
   // A write latency that kept changing limited an idle store.
   100134,
+  // The requests on a distant link were taken for a queue when the writes slowed down.
+  150117,
+  // A write was rejected on an estimate that a latency step had inflated.
+  150008,
+  // Most of the backlog of a frozen store was rejected after it had thawed.
+  150257,
 ];
 /** These break rules 4 and 5 at the start of the overload; see "Where it falls short" in the manual. */
 const KNOWN_MISSES = [5, 10];

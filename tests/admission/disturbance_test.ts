@@ -44,6 +44,11 @@ const PLANS: Record<string, (draw: Draw, timeoutMs: number) => Plan> = {
       disturbance: { kind: "slow writes", delayMs },
     };
   },
+  "background commits do not hold up transactions on a slow disk": (draw, timeoutMs) => ({
+    roundTripMs: draw.log(0.5, 5),
+    loads: [{ workload: "two regions", pace: { rate: draw.log(15, 70) * 1_000 / timeoutMs } }],
+    disturbance: { kind: "slow writes", delayMs: timeoutMs * draw.between(0.7, 0.85) },
+  }),
   "a write latency that keeps changing does not limit an idle store": (draw, timeoutMs) => ({
     roundTripMs: draw.log(1, 10),
     loads: [{

@@ -10,19 +10,24 @@ import { Flow } from "../../src/rpc/admission/flow.ts";
 import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
 import { Window } from "../../src/rpc/admission/window.ts";
 
-test("the backlog of a silence is released in steps if no response follows", () => {
+function windowWith(inFlight: number) {
   const estimator = new Estimator();
   const window = new Window(estimator, new ManualClock());
   const flow = new Flow(false, false);
   const request = { flow, timeoutMs: 1_000, sequence: 1, sentAt: 0, load: 1, flowLoad: 1, servedBefore: 0 };
   window.budget.add(1_000, 0, 0);
-  for (let count = 0; count < 32; count++) estimator.onSent(flow, 0);
+  for (let count = 0; count < inFlight; count++) estimator.onSent(flow, 0);
+  return { estimator, window, request };
+}
+
+test("the backlog of a silence is released in steps if no response follows", () => {
+  const { estimator, window, request } = windowWith(32);
   window.onTimeout(request, 1_000);
   assert.equal(window.state, "silent");
   window.onResponse(request, 2_000);
   const firstAt = window.nextSendAt(request, 1_500, 1_000);
   assert.ok(firstAt >= 3_000 && firstAt < 4_000, `${firstAt}`);
-  for (let count = 0; count < 32; count++) estimator.onSent(flow, 0);
+  for (let count = 0; count < 32; count++) estimator.onSent(request.flow, 0);
   assert.ok(window.nextSendAt(request, 1_500, 1_000) > firstAt);
 });
 
@@ -40,4 +45,32 @@ test("bursts with idle time between them are not a steady state", () => {
   const estimator = Object.assign(new Estimator(), { intervalMs: 30_000, latencyMs: 100 });
   for (let burst = 0; burst < 3; burst++) steady.observe(estimator, 1_000, 1_000);
   assert.equal(steady.matches(1_000, 100), false);
+});
+
+test("a full window of the minimum size can become silent", () => {
+  const { estimator, window, request } = windowWith(8);
+  estimator.onEnded(request);
+  window.onTimeout(request, 1_000);
+  assert.equal(window.state, "silent");
+});
+
+test("requests that spent much of their timeout elsewhere do not start a silence", () => {
+  const { window, request } = windowWith(32);
+  window.onTimeout(request, 600);
+  assert.equal(window.state, "open");
+});
+
+test("a slow first response does not release the burst of a new client", () => {
+  const { estimator, window, request } = windowWith(64);
+  Object.assign(estimator, { latencyMs: 500, respondedAt: 500 });
+  const at = window.nextSendAt(request, 400, 1_000);
+  assert.ok(at > 500 && at < 1_000, `${at}`);
+});
+
+test("a response that overtakes a burst does not prove that the store can serve it", () => {
+  const { window, request } = windowWith(32);
+  const sample = { ...request, load: 32, flowLoad: 32 };
+  sample.flow.onServed(sample, 250, false, 250);
+  window.onServed(sample, 250);
+  assert.equal(window.size, 4);
 });

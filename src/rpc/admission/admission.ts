@@ -102,7 +102,7 @@ export class Admission {
   /** The least time that a transaction needs at any store. */
   #transactionMs(): number {
     let ms = Infinity;
-    for (const { writes } of this.#stores.values()) ms = Math.min(ms, writes.transactionMs);
+    for (const { writes } of this.#stores.values()) ms = Math.min(ms, writes.lateness.transactionMs);
     return ms === Infinity ? 0 : ms;
   }
 

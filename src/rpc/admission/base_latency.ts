@@ -2,6 +2,8 @@
 // The part of a flow's latency that this client cannot lower by sending less: the distance, slow requests, and the
 // queue of clients that do not yield. See `docs/contributing/admission.md`.
 
+import { HEADROOM } from "./thresholds.ts";
+
 /** What a flow measured in one interval. */
 export interface Measurement {
   readonly latencyMs: number;
@@ -14,6 +16,7 @@ export interface Measurement {
 export interface StoreHistory {
   readonly usualRate: number;
   readonly hasSettled: boolean;
+  readonly settledBaseMs: number;
 }
 
 export class BaseLatency {
@@ -31,14 +34,18 @@ export class BaseLatency {
    */
   observe(
     { latencyMs, load, pauseMs }: Measurement,
-    { usualRate, hasSettled }: StoreHistory,
+    { usualRate, hasSettled, settledBaseMs }: StoreHistory,
     mayRise: boolean,
   ): void {
     const level = this.#level;
-    const ownMs = load / Math.max(usualRate, this.#previousRate);
-    if (mayRise && ownMs < latencyMs / 2) {
+    const distanceMs = hasSettled ? Math.min(settledBaseMs, this.ms) : 0;
+    const isStep = pauseMs > (latencyMs - distanceMs) * STEP_PAUSE;
+    // The requests that were on the link before a step are part of the load, but not of any queue.
+    const linkMs = isStep && latencyMs > level.latencyMs * HEADROOM ? distanceMs : 0;
+    const ownMs = Math.max(0, load / Math.max(usualRate, this.#previousRate) - linkMs);
+    if (mayRise && ownMs < (latencyMs - linkMs) / 2) {
       // A step also pauses the responses, and too low a base would make the rest of it look like a queue.
-      const steppedMs = pauseMs > latencyMs * STEP_PAUSE ? level.latencyMs + pauseMs : 0;
+      const steppedMs = isStep ? level.latencyMs + pauseMs : 0;
       this.ms = Math.max(this.ms, latencyMs - ownMs, Math.min(steppedMs, latencyMs));
     }
     if (latencyMs > level.latencyMs * FLAT || latencyMs * FLAT < level.latencyMs) {

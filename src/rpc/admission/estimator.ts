@@ -53,6 +53,12 @@ export class Estimator {
     return (this.inFlight + 1) / this.drainRate;
   }
 
+  /** Like `expectedMs`, which is too high if much of the latency is base and does not grow with the load. */
+  get scaledMs(): number {
+    const queueMs = (this.latencyMs - this.baseMs) * (this.inFlight + 1) / this.load;
+    return Math.min(this.expectedMs, this.baseMs + queueMs);
+  }
+
   /** Like `expectedMs`, which is too low if other clients refill the store's queue as this one's requests drain. */
   get sharedMs(): number {
     return Math.min(this.latencyMs, (this.inFlight + 1) / this.rate);

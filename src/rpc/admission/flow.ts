@@ -25,8 +25,9 @@ export class Flow implements Measurement {
   latencyMs = 0;
   load = 0;
   sentAt = 0;
-  /** The load of the request that was served last. */
+  /** The load of the request that was served last, and the part of that load that was served before it. */
   lastLoad = 0;
+  provenLoad = 0;
   /** A moving geometric mean, so that a minority of fast requests exposes a majority of slow ones. */
   typicalMs = 0;
   totalServed = 0;
@@ -81,7 +82,9 @@ export class Flow implements Measurement {
     // A request that has overtaken others did not wait for them, and would overstate the rate of a growing queue.
     // If no queue can be growing, the others are slow for their own reasons, and the window needs room for them.
     const allowance = wasLimited || latencyMs < 2 * this.base.ms ? SLOW_ALLOWANCE : 1;
-    this.lastLoad = load * Math.min(1, (++this.totalServed - servedBefore) / flowLoad * allowance);
+    const servedShare = (++this.totalServed - servedBefore) / flowLoad;
+    this.provenLoad = load * Math.min(1, servedShare);
+    this.lastLoad = load * Math.min(1, servedShare * allowance);
     this.#loadSum += this.lastLoad;
     this.#sentAtSum += sentAt;
     const typicalMs = this.typicalMs || latencyMs;

@@ -11,6 +11,7 @@ import type { Descriptor } from "../commands/descriptor.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import type { Flow, Sample } from "./flow.ts";
+import { Lateness } from "./lateness.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
 import { NEGLIGIBLE } from "./thresholds.ts";
@@ -112,6 +113,7 @@ export class Lane implements Outlet<WaitingRequest> {
   readonly labels: Pick<EventOf<"admission">, "address" | "lane">;
   readonly estimator: Estimator = new Estimator();
   readonly window: Window;
+  readonly lateness: Lateness;
   readonly queue: AdmissionQueue<WaitingRequest>;
   readonly #deps: LaneDeps;
   readonly #transactions = new TransactionProfile();
@@ -122,6 +124,7 @@ export class Lane implements Outlet<WaitingRequest> {
     this.labels = labels;
     this.#deps = deps;
     this.window = new Window(this.estimator, deps.clock);
+    this.lateness = new Lateness(this.estimator, this.window, this.#transactions);
     this.queue = new AdmissionQueue<WaitingRequest>(this, deps);
   }
 
@@ -132,13 +135,6 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Whether the store serves all that it can, and the requests that wait will not all be sent in time. */
   get isShedding(): boolean {
     return this.window.state === "limited" && this.queue.length > 0 && this.queue.isShedding;
-  }
-
-  /** The time that a transaction should have left when it sends its first request. */
-  get transactionMs(): number {
-    const { weightedRoundTrips, elsewhereMs } = this.#transactions;
-    // About half of the time elsewhere precedes the first request.
-    return this.window.state === "limited" ? this.#writeMs * weightedRoundTrips + elsewhereMs / 2 : 0;
   }
 
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
@@ -157,7 +153,7 @@ export class Lane implements Outlet<WaitingRequest> {
     else window.budget.add(budgetMs, estimator.baseMs, now);
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
-    const isLate = command.cost.writesData && now + this.#writeMs > earlierDeadline(operation).at;
+    const isLate = command.cost.writesData && now + this.lateness.writeMs > earlierDeadline(operation).at;
     const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
       (window.state === "silent" && window.sendsAhead(attempt, request.regionId, !queue.outranks(rank), now));
@@ -185,6 +181,9 @@ export class Lane implements Outlet<WaitingRequest> {
   settle(permit: Permit, isError: boolean, outcome: unknown, now: number = this.#deps.clock.now()): void {
     if (canWaitForLock(permit.command)) this.#lockRequests--;
     if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
+    if (now >= permit.expiresAt && permit.work !== undefined && !permit.command.cost.endsLocks) {
+      this.window.livelock.onExpired(permit.work, this.estimator.latencyMs);
+    }
     if (!isError) {
       this.estimator.respondedAt = now;
       this.window.onResponse(permit, now);
@@ -199,8 +198,9 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   nextPassAt(waiter: WaitingRequest, waitingSince: number, now: number): number {
-    if (this.#isFutile(waiter, now)) return Infinity;
-    const { request, queuedAt, expiresAt } = waiter;
+    if (this.lateness.isFutile(waiter, this.queue.isShedding, now)) return Infinity;
+    // A waiter with a long timeout, such as a background commit, also delays those behind it.
+    const { request, queuedAt, expiresAt } = this.queue.mostUrgent ?? waiter;
     const timeLeftMs = Math.min(
       this.#transactions.timeoutPerRoundTripMs(request.operation),
       expiresAt - queuedAt,
@@ -218,20 +218,8 @@ export class Lane implements Outlet<WaitingRequest> {
     return calls * this.#transactions.roundTrips / this.estimator.drainRate;
   }
 
-  neededMs({ request: { command, operation }, rank, isStarted }: WaitingRequest): number {
-    const { state } = this.window;
-    const { highestMs, latencyMs, baseMs, expectedMs } = this.estimator;
-    // With nothing in flight, no response could correct the estimates.
-    if (this.estimator.inFlight === 0) return 0;
-    if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
-    if (state !== "limited") {
-      return command.cost.writesData ? this.#writeMs : state === "queued" ? expectedMs : 0;
-    }
-    const { isTransaction, roundTrips } = operation.work;
-    if (isTransaction && !isStarted) return this.transactionMs;
-    const ms = command.isWrite ? this.#writeMs : Math.max(highestMs, baseMs);
-    if (!isTransaction || command.cost.writesData || !this.queue.isShedding) return ms;
-    return Math.max(ms, latencyMs * (this.#transactions.roundTrips - roundTrips + 1));
+  neededMs(waiter: WaitingRequest): number {
+    return this.lateness.neededMs(waiter, this.queue.isShedding);
   }
 
   pass(waiter: WaitingRequest, now: number): void {
@@ -272,31 +260,6 @@ export class Lane implements Outlet<WaitingRequest> {
     return command.isWrite ? ms * WRITE_SHARE : ms;
   }
 
-  /**
-   * Whether a call would time out, and delay others that would not. It is held and not rejected, because the latency
-   * may fall. A call with less than the budget is sent, because holding it would only block the queue.
-   */
-  #isFutile({ request, flow, isStarted, startedAt, expiresAt }: WaitingRequest, now: number): boolean {
-    const { estimator: { inFlight, latencyMs, sharedMs, baseMs }, window: { state, budget } } = this;
-    if (state === "silent" || inFlight === 0 || expiresAt - startedAt + 1 < Math.max(baseMs, budget.ms)) {
-      return false;
-    }
-    const leftMs = expiresAt - now;
-    // Started work is at the head of the queue, so it is held only if it would be undetermined.
-    if (isStarted) return state === "limited" && request.command.cost.writesData && leftMs < sharedMs;
-    return (state === "limited" || this.queue.isShedding) && leftMs < Math.min(latencyMs, flow.typicalMs);
-  }
-
-  /** The time that a write should have left, because it would be undetermined if it timed out. */
-  get #writeMs(): number {
-    const { state } = this.window;
-    if (state === "open") return 0;
-    const { expectedMs, sharedMs, highestMs, baseMs } = this.estimator;
-    if (state === "silent") return sharedMs;
-    if (state === "queued") return Math.max(expectedMs, sharedMs) * QUEUED_WRITE_MARGIN;
-    return baseMs + (Math.max(expectedMs, sharedMs, highestMs, baseMs) - baseMs) * WRITE_MARGIN;
-  }
-
   #admit(request: AdmissionRequest, attempt: Attempt, now: number): Permit {
     const work = request.operation.existingWork;
     if (canWaitForLock(request.command)) {
@@ -312,11 +275,14 @@ export class Lane implements Outlet<WaitingRequest> {
   #onServed(permit: Permit, now: number): void {
     const { estimator, window, queue } = this;
     if (permit.work?.isTransaction === true) permit.work.idleSince = now;
+    window.livelock.onServed();
     if (permit.flow.isStraggler(permit)) return;
     if (estimator.onServed(permit, window.budget.ms, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
       const pending = estimator.inFlight + queue.length + this.#deps.waitingBefore(this);
-      window.onInterval({ demand, pending, isShedding: this.isShedding || queue.hasRejected(now) }, now);
+      const isShedding = this.isShedding || queue.hasRejected(now);
+      const { weightedRoundTrips: roundTrips } = this.#transactions;
+      window.onInterval({ demand, pending, isShedding, roundTrips }, now);
     }
     window.onServed(permit, now);
   }
@@ -362,6 +328,3 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
 
 /** The part of its time that a write allows the store's queue to take. */
 const WRITE_SHARE = 0.9;
-/** A write is sent only with this many times the expected queueing delay left. */
-const QUEUED_WRITE_MARGIN = 1.15;
-const WRITE_MARGIN = 1.3;

@@ -4,12 +4,13 @@
 
 import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
-import { NOISE } from "./thresholds.ts";
+import { HEADROOM, NOISE } from "./thresholds.ts";
 import { FALL_RATIO, type Variation } from "./variation.ts";
 
+/** The latency at which a limit aims, as a part of the budget. */
+export const TARGET = 0.22;
 /** Above the longest usual round trip. */
 export const MAX_TARGET_MS = 600;
-export const HEADROOM = 1.3;
 
 export class Limit {
   /** The maximum of the estimator's rate. It decays only while the latency exceeds the target. */
@@ -119,7 +120,6 @@ export class Limit {
   }
 }
 
-const TARGET = 0.22;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
 const LEAST_LOAD = 3;

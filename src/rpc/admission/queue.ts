@@ -155,6 +155,15 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     });
   }
 
+  /** The waiter with the earliest deadline, whatever its rank. */
+  get mostUrgent(): W | undefined {
+    let earliest: W | undefined;
+    for (const { mostUrgent: waiter } of this.#ranks) {
+      if (waiter !== undefined && waiter.expiresAt < (earliest?.expiresAt ?? Infinity)) earliest = waiter;
+    }
+    return earliest;
+  }
+
   /** Calls `onTurn` once: without an error when the waiter has passed, and otherwise with one. */
   add(waiter: W, now: number, onTurn: (error?: TikvError) => void): void {
     if (this.length++ === 0) {

@@ -3,6 +3,7 @@
 
 import type { Budget } from "./budget.ts";
 import type { Flow, Sample } from "./flow.ts";
+import { HEADROOM } from "./thresholds.ts";
 
 export const MIN_OVERLOAD_REQUESTS = 8;
 
@@ -48,11 +49,12 @@ export class Silence {
   /** Records a timeout of a request that is not a straggler. Returns whether that starts or confirms a silence. */
   onTimeout({ flow, sentAt, timeoutMs }: Sample & Attempt, now: number): boolean {
     const { ms: budgetMs } = this.#budget;
-    const hadTime = now - sentAt >= Math.max(budgetMs / 2, flow.latencyMs);
+    const hadTime = now - sentAt >= Math.max(budgetMs / HEADROOM, flow.latencyMs);
     if (!hadTime || now - flow.servedAt < budgetMs * SILENT_SHARE || sentAt < this.endedAt) return false;
     this.#sentAt = sentAt;
     this.#timeoutMs = Math.max(timeoutMs, this.flow === undefined ? 0 : this.#timeoutMs);
-    if (flow.inFlight < MIN_OVERLOAD_REQUESTS) return false;
+    // This request counts too, or a window of the minimum size could never become silent.
+    if (flow.inFlight + 1 < MIN_OVERLOAD_REQUESTS) return false;
     this.flow = flow;
     return true;
   }

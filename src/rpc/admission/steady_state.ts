@@ -3,8 +3,7 @@
 // looks like a lasting overload. Only its past shows that all of its calls could succeed.
 
 import type { Estimator } from "./estimator.ts";
-import { HEADROOM } from "./limit.ts";
-import { NOISE } from "./thresholds.ts";
+import { HEADROOM, NOISE } from "./thresholds.ts";
 
 export class SteadyState {
   #pending = 0;
@@ -35,6 +34,11 @@ export class SteadyState {
     }
     this.interrupt();
     this.#previousPending = mean;
+  }
+
+  /** Forgets the steady state if transactions time out at about its latency. */
+  refute(latencyMs: number): void {
+    if (latencyMs < this.#latencyMs * HEADROOM) this.#pending = 0;
   }
 
   /** Discards the current measurement, after a timeout, a rejection or a limit. */

@@ -3,6 +3,8 @@
 
 /** Latencies within this factor are equal. */
 export const NOISE = 1.15;
+/** Values within this factor are near each other. */
+export const HEADROOM = 1.3;
 /** A latency below this part of the budget is harmless. */
 export const NEGLIGIBLE = 0.04;
 /** How long the earlier behavior of a store counts. */

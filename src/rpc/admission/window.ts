@@ -6,10 +6,11 @@ import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
-import { HEADROOM, Limit, MAX_TARGET_MS } from "./limit.ts";
+import { Limit, MAX_TARGET_MS, TARGET } from "./limit.ts";
+import { Livelock } from "./livelock.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { isQueued, NEGLIGIBLE } from "./thresholds.ts";
+import { HEADROOM, isQueued, NEGLIGIBLE } from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
@@ -27,10 +28,13 @@ export interface Backlog {
   /** Those that wait, together with those in flight. */
   readonly pending: number;
   readonly isShedding: boolean;
+  /** How many times the latency each of their calls takes. */
+  readonly roundTrips: number;
 }
 
 export class Window {
   readonly budget: Budget = new Budget();
+  readonly livelock: Livelock = new Livelock();
   /** In `open`, the size that responses have proven harmless. In `queued` and `limited`, the limit. */
   size = 0;
   readonly #estimator: Estimator;
@@ -66,7 +70,7 @@ export class Window {
    * @param timeLeftMs the time that the request's call has for this round trip
    */
   nextSendAt(attempt: Attempt, waitingSince: number, timeLeftMs: number): number {
-    const { inFlight, latencyMs, respondedAt } = this.#estimator;
+    const { inFlight, latencyMs, respondedAt, hasSettled } = this.#estimator;
     const { state } = this;
     if (state === "silent") {
       return this.#isSpared(attempt)
@@ -87,6 +91,9 @@ export class Window {
     const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
     // The backlog of a silence could cause the next one, so for a budget, only responses make room for it.
     if (this.hasBacklogOfSilence(waitingSince)) return this.#silence.endedAt + this.budget.ms + waitMs;
+    // A high first latency of a new client may be the queue of others, so it must not release the whole burst.
+    const mayHaveJoined = !hasSettled && latencyMs > this.budget.ms * TARGET;
+    if (mayHaveJoined && waitingSince < respondedAt) return respondedAt + waitMs;
     // A wait that ends before the first response can arrive protects nothing.
     return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
   }
@@ -142,8 +149,8 @@ export class Window {
     if (this.state !== "open") return;
     // A fast read proves nothing about the queue of the writes.
     const latencyMs = Math.max(now - sentAt, this.#estimator.latencyMs);
-    const growth = Math.min(MAX_GROWTH, this.#allowedMs / latencyMs);
-    this.size = Math.max(this.size, flow.lastLoad * growth);
+    const grown = Math.min(flow.lastLoad * MAX_GROWTH, flow.provenLoad * this.#allowedMs / latencyMs);
+    this.size = Math.max(this.size, grown);
   }
 
   /** Records a request that timed out and is not a straggler. */
@@ -165,8 +172,15 @@ export class Window {
     const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
     this.#variation.observe(this.#estimator, this.budget.ms, now);
     this.#limit?.onInterval(now);
+    const isLivelocked = this.livelock.observe(this.#estimator, this.budget.ms);
+    if (isLivelocked) {
+      this.#queueAt = this.#excessAt = now;
+      this.#steady.refute(latencyMs);
+    }
+    // A shorter period would end before the transactions of an overload begin to fail.
+    const periodMs = Math.max(this.budget.ms * backlog.roundTrips, QUIET_MS);
     if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
-    else this.#steady.observe(this.#estimator, backlog.pending, Math.max(this.budget.ms, QUIET_MS));
+    else this.#steady.observe(this.#estimator, backlog.pending, periodMs);
     this.#hasQueue = isQueued(latencyMs, baseMs, this.budget.ms);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
@@ -178,9 +192,9 @@ export class Window {
     if (this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
       const isSettled = baseMs < settledBaseMs * HEADROOM && settledBaseMs < baseMs * HEADROOM;
-      if (isSettled) limit.endRetest();
-      else if (this.#hasQueue || limit.isEffective) {
-        limit.retestIfDue(backlog.isShedding, now, this.#clock.wallNow());
+      if (isSettled && !isLivelocked) limit.endRetest();
+      else if (this.#hasQueue || limit.isEffective || isLivelocked) {
+        limit.retestIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
       }
       this.size = limit.size;
       return;
