@@ -65,7 +65,10 @@ export interface OperationInit {
   readonly priority?: number | undefined;
   /** Delays the call within its timeout. */
   readonly gate?:
-    | { enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined }
+    | {
+      enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined;
+      onSuccess(): void;
+    }
     | undefined;
   /**
    * Set if the call loads a page of a scan, to the reason with which the scan cancels it. A canceled page is not a
@@ -210,7 +213,10 @@ export class PublicCall {
   }
 
   leave(): void {
-    if (this.#error === undefined) this.pacer?.onResponse();
+    if (this.#error === undefined) {
+      this.pacer?.onResponse();
+      this.#gate?.onSuccess();
+    }
     this.#limit?.leave();
     this.#client.running?.leave();
     this.#emit();

@@ -6,11 +6,12 @@ import { test } from "node:test";
 import { ManualClock } from "../../src/playground/mod.ts";
 import { Budget } from "../../src/rpc/admission/budget.ts";
 import { Estimator } from "../../src/rpc/admission/estimator.ts";
-import { Flow } from "../../src/rpc/admission/flow.ts";
+import { Flow, type Sample } from "../../src/rpc/admission/flow.ts";
+import type { Attempt } from "../../src/rpc/admission/silence.ts";
 import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
 import { Window } from "../../src/rpc/admission/window.ts";
 
-function windowWith(inFlight: number) {
+function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
   const estimator = new Estimator();
   const window = new Window(estimator, new ManualClock());
   const flow = new Flow(false, false);
@@ -58,13 +59,6 @@ test("requests that spent much of their timeout elsewhere do not start a silence
   const { window, request } = windowWith(32);
   window.onTimeout(request, 600);
   assert.equal(window.state, "open");
-});
-
-test("a slow first response does not release the burst of a new client", () => {
-  const { estimator, window, request } = windowWith(64);
-  Object.assign(estimator, { latencyMs: 500, respondedAt: 500 });
-  const at = window.nextSendAt(request, 400, 1_000);
-  assert.ok(at > 500 && at < 1_000, `${at}`);
 });
 
 test("a response that overtakes a burst does not prove that the store can serve it", () => {

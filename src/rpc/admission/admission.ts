@@ -28,6 +28,7 @@ export class Admission {
     this.#deps = {
       ...deps,
       onTransaction: () => this.starts.onAdmitted(),
+      succeededTransactions: () => this.starts.successes,
       waitingBefore: (lane) => this.#shareOf(lane, this.callQueue.queue.length, this.starts.queue.length),
       demandBefore: (lane, now) =>
         this.#shareOf(lane, this.callQueue.queue.demand(now), this.starts.queue.demand(now)),

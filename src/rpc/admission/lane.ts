@@ -12,6 +12,7 @@ import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import type { Flow, Sample } from "./flow.ts";
 import { Lateness } from "./lateness.ts";
+import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
 import { NEGLIGIBLE } from "./thresholds.ts";
@@ -21,6 +22,8 @@ import { Window } from "./window.ts";
 export interface LaneDeps extends QueueDeps {
   /** Called when a transaction sends its first request. */
   readonly onTransaction: () => void;
+  /** How many `client.transaction()` calls have succeeded, on any store. */
+  readonly succeededTransactions: () => number;
   /** The part of the length and the demand of the call queue and the start queue that a lane can expect. */
   readonly waitingBefore: (lane: Lane) => number;
   readonly demandBefore: (lane: Lane, now: number) => number;
@@ -117,6 +120,9 @@ export class Lane implements Outlet<WaitingRequest> {
   readonly queue: AdmissionQueue<WaitingRequest>;
   readonly #deps: LaneDeps;
   readonly #transactions = new TransactionProfile();
+  readonly #livelock = new Livelock();
+  /** The requests that were served outside `client.transaction()`, without cleanup. */
+  #successes = 0;
   /** The pending requests that can wait for a lock in the store. */
   #lockRequests = 0;
 
@@ -182,7 +188,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (canWaitForLock(permit.command)) this.#lockRequests--;
     if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
     if (now >= permit.expiresAt && permit.work !== undefined && !permit.command.cost.endsLocks) {
-      this.window.livelock.onExpired(permit.work, this.estimator.latencyMs);
+      this.#livelock.onExpired(permit.work, this.estimator.latencyMs);
     }
     if (!isError) {
       this.estimator.respondedAt = now;
@@ -275,14 +281,18 @@ export class Lane implements Outlet<WaitingRequest> {
   #onServed(permit: Permit, now: number): void {
     const { estimator, window, queue } = this;
     if (permit.work?.isTransaction === true) permit.work.idleSince = now;
-    window.livelock.onServed();
+    if ((permit.work?.deadline?.at ?? Infinity) === Infinity && !permit.command.cost.endsLocks) {
+      this.#successes++;
+    }
     if (permit.flow.isStraggler(permit)) return;
     if (estimator.onServed(permit, window.budget.ms, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
       const pending = estimator.inFlight + queue.length + this.#deps.waitingBefore(this);
       const isShedding = this.isShedding || queue.hasRejected(now);
       const { weightedRoundTrips: roundTrips } = this.#transactions;
-      window.onInterval({ demand, pending, isShedding, roundTrips }, now);
+      const successes = this.#successes + this.#deps.succeededTransactions();
+      const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
+      window.onInterval({ demand, pending, isShedding, isLivelocked, roundTrips }, now);
     }
     window.onServed(permit, now);
   }

@@ -7,8 +7,6 @@ import type { Estimator } from "./estimator.ts";
 import { HEADROOM, NOISE } from "./thresholds.ts";
 import { FALL_RATIO, type Variation } from "./variation.ts";
 
-/** The latency at which a limit aims, as a part of the budget. */
-export const TARGET = 0.22;
 /** Above the longest usual round trip. */
 export const MAX_TARGET_MS = 600;
 
@@ -120,6 +118,7 @@ export class Limit {
   }
 }
 
+const TARGET = 0.22;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
 const LEAST_LOAD = 3;

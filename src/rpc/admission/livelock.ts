@@ -3,44 +3,38 @@
 // other's queue for their base, and never see how many round trips a whole transaction needs.
 
 import type { Work } from "../../async/operation/work.ts";
-import type { Estimator } from "./estimator.ts";
 import { MIN_OVERLOAD_REQUESTS } from "./silence.ts";
 import { HEADROOM } from "./thresholds.ts";
 import { FALL_RATIO } from "./variation.ts";
 
+/** A store that is only slow looks the same, so it requires that no call succeeds. A limit then has nothing to lose. */
 export class Livelock {
-  /** The recent requests that were served, and those of the transactions that then timed out. */
-  #served = 0;
-  #wasted = 0;
+  #successes = 0;
+  #succeededAt = -Infinity;
+  /** The timeouts since then, the lane's latency at the last of them, and until when they count. */
   #timeouts = 0;
-  /** The lane's latency at the last of those timeouts. */
   #latencyMs = 0;
-
-  onServed(): void {
-    this.#served++;
-  }
+  #expiresAt = -Infinity;
 
   /** Records a request that outlived its call. It counts if the latency explains that, and not a pause or a callback. */
   onExpired({ roundTrips, deadline, elsewhereMs }: Work, latencyMs: number): void {
-    if (deadline === undefined || roundTrips < 2) return;
+    if (deadline === undefined || roundTrips < 2 || deadline.startedAt < this.#succeededAt) return;
+    const timeoutMs = deadline.at - deadline.startedAt;
     // A slow link would have delayed its timestamp as much.
-    if (elsewhereMs > latencyMs / 2) return;
-    if (latencyMs * roundTrips * HEADROOM < deadline.at - deadline.startedAt) return;
+    if (elsewhereMs > latencyMs / 2 || latencyMs * roundTrips * HEADROOM < timeoutMs) return;
     this.#timeouts++;
-    this.#wasted += roundTrips;
     this.#latencyMs = latencyMs;
+    this.#expiresAt = deadline.at + timeoutMs;
   }
 
-  /** Records an interval. Returns whether most requests are wasted, and the latency has not fallen since. */
-  observe({ latencyMs, intervalMs }: Estimator, budgetMs: number): boolean {
-    const isLivelocked = this.#timeouts >= MIN_OVERLOAD_REQUESTS && this.#wasted > this.#served / 2 &&
-      latencyMs > this.#latencyMs * FALL_RATIO;
-    const decay = Math.exp(-intervalMs / (budgetMs * DECAY_BUDGETS));
-    this.#served *= decay;
-    this.#wasted *= decay;
-    this.#timeouts *= decay;
-    return isLivelocked;
+  /**
+   * Records an interval, and returns whether the lane is livelocked.
+   * @param successes the number of calls that have succeeded so far
+   */
+  observe(successes: number, latencyMs: number, now: number): boolean {
+    if (successes > this.#successes) this.#succeededAt = now;
+    if (successes > this.#successes || now > this.#expiresAt) this.#timeouts = 0;
+    this.#successes = successes;
+    return this.#timeouts >= MIN_OVERLOAD_REQUESTS && latencyMs > this.#latencyMs * FALL_RATIO;
   }
 }
-
-const DECAY_BUDGETS = 2;

@@ -19,6 +19,8 @@ export class StartQueue implements Outlet<WaitingCall> {
   readonly labels = { address: "", lane: "writes" } as const;
   readonly windowSize = undefined;
   readonly queue: AdmissionQueue<WaitingCall>;
+  /** The transactions that have succeeded, whether or not they waited. */
+  successes = 0;
   readonly #deps: StartQueueDeps;
   /** How many waiters may start now, and when the last one did. */
   #credit = 0;
@@ -34,6 +36,10 @@ export class StartQueue implements Outlet<WaitingCall> {
     if (!this.#deps.isEveryLane(this.#isOverloaded)) return undefined;
     if (this.queue.length === 0) this.#credit = 0;
     return new WaitingCall("transaction", deadline, priority).waitIn(this.queue, this.#deps.clock.now());
+  }
+
+  onSuccess(): void {
+    this.successes++;
   }
 
   /** Called when a store's lane admits the first request of a transaction. */

@@ -6,8 +6,7 @@ import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
-import { Limit, MAX_TARGET_MS, TARGET } from "./limit.ts";
-import { Livelock } from "./livelock.ts";
+import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
 import { HEADROOM, isQueued, NEGLIGIBLE } from "./thresholds.ts";
@@ -28,13 +27,14 @@ export interface Backlog {
   /** Those that wait, together with those in flight. */
   readonly pending: number;
   readonly isShedding: boolean;
+  /** See `Livelock`. */
+  readonly isLivelocked: boolean;
   /** How many times the latency each of their calls takes. */
   readonly roundTrips: number;
 }
 
 export class Window {
   readonly budget: Budget = new Budget();
-  readonly livelock: Livelock = new Livelock();
   /** In `open`, the size that responses have proven harmless. In `queued` and `limited`, the limit. */
   size = 0;
   readonly #estimator: Estimator;
@@ -70,7 +70,7 @@ export class Window {
    * @param timeLeftMs the time that the request's call has for this round trip
    */
   nextSendAt(attempt: Attempt, waitingSince: number, timeLeftMs: number): number {
-    const { inFlight, latencyMs, respondedAt, hasSettled } = this.#estimator;
+    const { inFlight, latencyMs, respondedAt } = this.#estimator;
     const { state } = this;
     if (state === "silent") {
       return this.#isSpared(attempt)
@@ -91,9 +91,6 @@ export class Window {
     const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
     // The backlog of a silence could cause the next one, so for a budget, only responses make room for it.
     if (this.hasBacklogOfSilence(waitingSince)) return this.#silence.endedAt + this.budget.ms + waitMs;
-    // A high first latency of a new client may be the queue of others, so it must not release the whole burst.
-    const mayHaveJoined = !hasSettled && latencyMs > this.budget.ms * TARGET;
-    if (mayHaveJoined && waitingSince < respondedAt) return respondedAt + waitMs;
     // A wait that ends before the first response can arrive protects nothing.
     return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
   }
@@ -172,7 +169,7 @@ export class Window {
     const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
     this.#variation.observe(this.#estimator, this.budget.ms, now);
     this.#limit?.onInterval(now);
-    const isLivelocked = this.livelock.observe(this.#estimator, this.budget.ms);
+    const { isLivelocked } = backlog;
     if (isLivelocked) {
       this.#queueAt = this.#excessAt = now;
       this.#steady.refute(latencyMs);

@@ -3,6 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Capacity } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { countOutcomes, offerLoad } from "../../helpers/offered_load.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
@@ -89,3 +90,35 @@ for (const priority of ["normal", "high"] as const) {
     },
   );
 }
+
+/** Takes this long for each request, however many it has. */
+function slowStore(serviceMs: number): { stores: number; storeCapacity: Capacity } {
+  return { stores: 1, storeCapacity: { serviceMs, concurrency: 100_000 } };
+}
+
+test("transactions that are too long for a slow store do not limit the short ones", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 1_000 });
+    const read = (rows: number) => () =>
+      client.transaction(async (txn) => {
+        for (let row = 0; row < rows; row++) await txn.get(`${row}`);
+      });
+    const [short] = await Promise.all([
+      offerLoad(fixture, [[30, 12]], read(2)),
+      offerLoad(fixture, [[70, 12]], read(5)),
+    ]);
+    assert.deepEqual(countOutcomes(short), { ok: short.length });
+  }, slowStore(325));
+});
+
+test("the responses of a slow store do not postpone the burst of a new client", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 1_000 });
+    const put = (index: number) => client.raw.put(`${index}`, "value");
+    const records = (await Promise.all([
+      offerLoad(fixture, [[80, 2]], put),
+      fixture.sleep(800).then(() => offerLoad(fixture, [[80_000, 0.01]], put)),
+    ])).flat();
+    assert.deepEqual(countOutcomes(records), { ok: records.length });
+  }, slowStore(650));
+});
