@@ -75,7 +75,10 @@ async function prepare(pd: string, dataMode: "raw" | "txn"): Promise<void> {
       const region = await client.pd.region(start);
       if (region?.leader?.storeId === storeId) return true;
       const body = { name: "transfer-leader", region_id: Number(region?.id), to_store_id: Number(storeId) };
-      await client.pd.http("POST", "/pd/api/v1/operators", { body });
+      await client.pd.http("POST", "/pd/api/v1/operators", { body }).catch((error: unknown) => {
+        // On a slow cluster, the previous operator is still running.
+        if (!String(error).includes("ErrAddOperator")) throw error;
+      });
       return false;
     });
   }
