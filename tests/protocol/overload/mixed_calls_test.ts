@@ -116,9 +116,9 @@ test("the responses of a slow store do not postpone the burst of a new client", 
     const client = await fixture.open({ timeoutMs: 1_000 });
     const put = (index: number) => client.raw.put(`${index}`, "value");
     const records = (await Promise.all([
-      offerLoad(fixture, [[80, 2]], put),
-      fixture.sleep(800).then(() => offerLoad(fixture, [[80_000, 0.01]], put)),
+      offerLoad(fixture, [[80, 3]], put),
+      fixture.sleep(700).then(() => offerLoad(fixture, [[20_000, 0.05]], put)),
     ])).flat();
     assert.deepEqual(countOutcomes(records), { ok: records.length });
-  }, slowStore(650));
+  }, slowStore(690));
 });
