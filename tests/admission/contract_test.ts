@@ -36,9 +36,9 @@ const REGRESSIONS = [
   100134,
   // The requests on a distant link were taken for a queue when the writes slowed down.
   150117,
-  // A write was rejected on an estimate that a latency step had inflated.
+  // A call was rejected during a short latency step.
   150008,
-  // Most of the backlog of a frozen store was rejected after it had thawed.
+  // Fewer calls of a frozen store's backlog completed than with admission control off.
   150257,
 ];
 /** These break rules 4 and 5 at the start of the overload; see "Where it falls short" in the manual. */
