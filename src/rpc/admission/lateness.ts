@@ -28,10 +28,12 @@ export class Lateness {
   get writeMs(): number {
     const { state } = this.#window;
     if (state === "open") return 0;
-    const { expectedMs, scaledMs, sharedMs, highestMs, baseMs, inFlight } = this.#estimator;
+    const { expectedMs, scaledMs, sharedMs, highestMs, latencyMs, baseMs, inFlight } = this.#estimator;
     if (state === "silent") return sharedMs;
     if (state === "queued") return inFlight < MIN_OVERLOAD_REQUESTS ? 0 : Math.max(scaledMs, sharedMs);
-    return baseMs + (Math.max(expectedMs, sharedMs, highestMs, baseMs) - baseMs) * WRITE_MARGIN;
+    const queueMs = Math.max(expectedMs, sharedMs, highestMs, baseMs) - baseMs;
+    // Those estimates fall as this client's requests drain, but the queue of other clients may stay.
+    return Math.max(latencyMs, baseMs + queueMs * WRITE_MARGIN);
   }
 
   /** The time that a transaction should have left when it sends its first request. */

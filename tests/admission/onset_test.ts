@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+// Clients with different loads and timeouts start their limits at different times. The first to yield still waits
+// behind the queue of the others.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runScene } from "./run.ts";
+import { Draw, type Scene, WORKLOADS } from "./scene.ts";
+
+function sceneOf(seed: number): Scene {
+  const draw = new Draw(seed);
+  const clients = Array.from({ length: draw.int(2, 5) }, () => true);
+  const capacity = draw.log(90, 220);
+  const offered = draw.between(1.5, 2);
+  const rate = offered * capacity / WORKLOADS.optimistic.requests / clients.length;
+  const period = { from: 0, to: 4_000 };
+  return {
+    ...{ seed, clients, capacity, offered, ...period, theme: "overload", disturbance: undefined },
+    ...{ roundTripMs: draw.log(0.5, 5), jitter: 0.2, variability: 0, hasRandomArrivals: false },
+    stores: [{ serviceMs: 4_000 / capacity, concurrency: 4 }],
+    loads: clients.map((_, client) => ({
+      ...{ role: "main", client, ...period, workload: "optimistic", valueBytes: 20, callbackMs: 0 },
+      timeoutMs: draw.log(1_900, 2_300),
+      pace: { rate: rate * draw.log(0.6, 1.6) },
+    })),
+  };
+}
+
+test("the first client to yield does not send writes that would time out", { timeout: 300_000 }, async () => {
+  const outcomes: string[] = [];
+  for (let seed = 1; seed <= 16; seed++) {
+    outcomes.push(...(await runScene(sceneOf(seed), true)).calls.map(({ outcome }) => outcome));
+  }
+  const undetermined = outcomes.filter((outcome) => outcome === "undetermined").length;
+  assert.ok(undetermined < outcomes.length / 1_000, `${undetermined} of ${outcomes.length}`);
+});
