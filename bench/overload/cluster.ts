@@ -73,9 +73,9 @@ async function prepare(pd: string, dataMode: "raw" | "txn"): Promise<void> {
     const storeId = stores[index % stores.length]?.id;
     await poll(`store ${storeId} leads ${start}`, async () => {
       const region = await client.pd.region(start);
-      if (region?.leader?.storeId === storeId) return true;
-      const body = { name: "transfer-leader", region_id: Number(region?.id), to_store_id: Number(storeId) };
-      await client.pd.http("POST", "/pd/api/v1/operators", { body }).catch((error: unknown) => {
+      if (region === undefined || storeId === undefined) return false;
+      if (region.leader?.storeId === storeId) return true;
+      await client.pd.transferLeader(region.id, storeId).catch((error: unknown) => {
         // On a slow cluster, the previous operator is still running.
         if (!String(error).includes("ErrAddOperator")) throw error;
       });
