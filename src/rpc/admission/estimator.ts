@@ -4,6 +4,7 @@
 
 import type { Descriptor } from "../commands/descriptor.ts";
 import { Flow, type Sample } from "./flow.ts";
+import { ProvenRate } from "./proven_rate.ts";
 import { Saturation } from "./saturation.ts";
 
 export const INTERVALS_PER_ROUND_TRIP = 5;
@@ -32,6 +33,7 @@ export class Estimator {
   readonly #saturations: (Saturation | undefined)[] = [];
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
+  readonly #proven = new ProvenRate();
   #startedAt = -Infinity;
   /** The slowest recent request. */
   readonly #peak = { latencyMs: 0, load: 1, at: -Infinity };
@@ -43,9 +45,9 @@ export class Estimator {
     return this.settledBaseMs < Infinity;
   }
 
-  /** The higher of the two estimates, because a client that is unsure admits. */
+  /** The highest estimate, because a client that is unsure admits. Under a limit, the load is not random. */
   get drainRate(): number {
-    return Math.max(this.rate, this.usualRate);
+    return Math.max(this.limitedAt === Infinity ? this.#proven.rate : this.rate, this.usualRate);
   }
 
   /** The latency of a new request, if the requests in flight are all in the store's queue. */
@@ -122,6 +124,7 @@ export class Estimator {
     this.#measureFlows(budgetMs, now);
     this.#measureMeans();
     this.#measureUsualRate();
+    this.#proven.observe(this, budgetMs, now);
     return true;
   }
 

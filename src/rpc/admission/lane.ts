@@ -110,6 +110,13 @@ class WaitingRequest extends Waiter implements Attempt {
     this.isStarted = work.isStarted;
     this.roundTrips = work.roundTrips;
   }
+
+  /** Otherwise, the background commits of a burst's first transactions would use up the time of the others. */
+  override yieldsTo(other: this): boolean {
+    const { command, priority } = this.request;
+    return command.cost.endsLocks && other.isStarted && other.flow.writesData &&
+      other.rank <= rankOf(priority) && other.queuedAt < this.queuedAt && other.expiresAt < this.expiresAt;
+  }
 }
 
 export class Lane implements Outlet<WaitingRequest> {
@@ -215,7 +222,11 @@ export class Lane implements Outlet<WaitingRequest> {
     // The holder of the lock may be in the queue.
     const mayBeBlocked = (at === Infinity || this.window.hasBacklogOfSilence(waitingSince)) &&
       2 * this.#lockRequests > this.estimator.inFlight;
-    return mayBeBlocked ? Math.min(at, this.window.nextSendBesideLockWaitsAt()) : at;
+    return Math.min(
+      at,
+      mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : Infinity,
+      this.lateness.lastChanceAt(waiter, this.queue.length),
+    );
   }
 
   drainMs(count: number): number {
@@ -225,7 +236,9 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   neededMs(waiter: WaitingRequest): number {
-    return this.lateness.neededMs(waiter, this.queue.isShedding);
+    const { queue } = this;
+    const others = Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1);
+    return this.lateness.neededMs(waiter, queue.isShedding, others + this.#deps.waitingBefore(this));
   }
 
   pass(waiter: WaitingRequest, now: number): void {

@@ -31,9 +31,8 @@ export class Lateness {
     const { expectedMs, scaledMs, sharedMs, highestMs, latencyMs, baseMs, inFlight } = this.#estimator;
     if (state === "silent") return sharedMs;
     if (state === "queued") return inFlight < MIN_OVERLOAD_REQUESTS ? 0 : Math.max(scaledMs, sharedMs);
-    const queueMs = Math.max(expectedMs, sharedMs, highestMs, baseMs) - baseMs;
-    // Those estimates fall as this client's requests drain, but the queue of other clients may stay.
-    return Math.max(latencyMs, baseMs + queueMs * WRITE_MARGIN);
+    // The other estimates fall as this client's requests drain, but the queue of other clients may stay.
+    return baseMs + (Math.max(latencyMs, expectedMs, highestMs, baseMs) - baseMs) * WRITE_MARGIN;
   }
 
   /** The time that a transaction should have left when it sends its first request. */
@@ -43,13 +42,31 @@ export class Lateness {
     return this.#window.state === "limited" ? this.writeMs * weightedRoundTrips + elsewhereMs / 2 : 0;
   }
 
-  /** A waiter with less time left is rejected. */
-  neededMs(waiter: WaitingRequest, isShedding: boolean): number {
+  /**
+   * A waiter with less time left is rejected.
+   * @param alternatives how many other calls wait, and could use its place
+   */
+  neededMs(waiter: WaitingRequest, isShedding: boolean, alternatives: number): number {
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
     // An estimate can exceed the timeout of an attempt, but no request does.
     const attempts = waiter.flow.writesData ? 1 : this.#transactions.roundTrips;
-    return Math.min(this.#estimateMs(waiter, isShedding), waiter.timeoutMs * attempts);
+    const ms = Math.min(this.#estimateMs(waiter, isShedding), waiter.timeoutMs * attempts);
+    if (this.#window.state !== "limited") return ms;
+    // A margin costs nothing only while other calls keep the store busy. Beyond that, it would reject a whole burst.
+    return Math.min(ms, this.#likelyMs(waiter) + alternatives / this.#estimator.drainRate);
+  }
+
+  /**
+   * When a `queued` window must send a waiter without room. If the store's queue is that of other clients, waiting does
+   * not lower the latency.
+   * @param waiting the number of waiters. Many of them would be an overload of their own.
+   */
+  lastChanceAt({ expiresAt, request }: WaitingRequest, waiting: number): number {
+    const { state, size } = this.#window;
+    const { inFlight, latencyMs } = this.#estimator;
+    if (state !== "queued" || inFlight + waiting > 2 * size) return Infinity;
+    return expiresAt - latencyMs * LAST_CHANCE * (1 + this.#laterRoundTrips(request.operation));
   }
 
   /**
@@ -68,6 +85,18 @@ export class Lateness {
     if (isStarted) return state === "limited" && flow.writesData && leftMs < sharedMs;
     return (state === "limited" || isShedding) &&
       leftMs < Math.min(Math.max(sharedMs, baseMs), latencyMs, flow.typicalMs);
+  }
+
+  #laterRoundTrips({ work }: Operation): number {
+    return work.isTransaction ? Math.max(0, this.#transactions.roundTrips - work.roundTrips) : 0;
+  }
+
+  /** The time that a call needs under a limit, without a margin. */
+  #likelyMs({ flow, request }: WaitingRequest): number {
+    const { expectedMs, scaledMs, sharedMs, baseMs, inFlight, drainRate } = this.#estimator;
+    if (flow.writesData) return Math.max(expectedMs, sharedMs);
+    const laterMs = Math.max(baseMs, Math.min(inFlight, this.#window.size) / drainRate);
+    return scaledMs + laterMs * this.#laterRoundTrips(request.operation);
   }
 
   #estimateMs(
@@ -90,3 +119,5 @@ export class Lateness {
 
 /** Under a limit, a write is sent only with this many times the expected queueing delay left. */
 const WRITE_MARGIN = 1.3;
+/** A `queued` window holds a call only while it has this many times the latency left for each round trip. */
+const LAST_CHANCE = 1.5;

@@ -88,7 +88,7 @@ export class Limit {
     const { latencyMs, baseMs, intervalMs } = this.#estimator;
     const periodMs = 2 ** Math.ceil(Math.log2(this.#budget.ms * this.#retestBudgets));
     const isDue = isShedding && (!this.#hasRetested || wallNow % periodMs < intervalMs);
-    if (!isDue && latencyMs <= this.#budget.ms) return;
+    if (!isDue && latencyMs <= this.#budget.ms * NOISE) return;
     this.#retest = { at: now, baseMs };
     this.#hasRetested = true;
     this.#setMark(now);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The queue in which requests wait for a store, and transactions for their start.
 //
-// Waiters are ordered by rank: those that end locks, then by priority. Within a priority:
+// Waiters are ordered by rank: those that end locks (see `yieldsTo()`), then by priority. Within a priority:
 // - While all can be served in time, the earliest deadline goes first.
 // - While the queue is *shedding*, started work goes first, and then the newest call. Otherwise every call would
 //   wait for its whole timeout, also long after the load has fallen.
@@ -84,6 +84,11 @@ export class Waiter implements HeapEntry, AbortListener {
     return this.queue === undefined;
   }
 
+  /** Whether a waiter that ends locks lets the next one of another rank go first. */
+  yieldsTo(_other: this): boolean {
+    return false;
+  }
+
   onAbort(): void {
     this.queue?.cancel(this);
   }
@@ -136,7 +141,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   #bytes = 0;
   /** Since when the queue has not been empty, and the latest deadline since then. */
   #waitingSince = 0;
-  #lastExpiresAt = 0;
+  #lastExpiresAt: number | undefined;
   /** The number of rejections at the time of the last one, and the time constant with which that decays. */
   readonly #rejections = { count: 0, at: -Infinity, memoryMs: 1 };
   #isDispatching = false;
@@ -167,10 +172,14 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** Calls `onTurn` once: without an error when the waiter has passed, and otherwise with one. */
   add(waiter: W, now: number, onTurn: (error?: TikvError) => void): void {
     if (this.length++ === 0) {
-      this.#waitingSince = this.#lastExpiresAt = now;
+      this.#waitingSince = now;
+      this.#lastExpiresAt = undefined;
       this.#deps.calls.queues.add(this);
     }
-    this.#lastExpiresAt = Math.max(this.#lastExpiresAt, waiter.expiresAt);
+    // The long timeout of one cleanup request would make any backlog look as if it could be served in time.
+    if (waiter.rank !== RANKS.endsLocks) {
+      this.#lastExpiresAt = Math.max(this.#lastExpiresAt ?? now, waiter.expiresAt);
+    }
     this.#bytes += waiter.bytes;
     waiter.queuedAt = now;
     waiter.queue = this as AdmissionQueue<Waiter>;
@@ -187,7 +196,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.#isDispatching = true;
     let wakeAt = this.#rejectLate(now);
     this.isShedding = this.hasRejected(now) ||
-      now + this.#outlet.drainMs(this.length) > this.#lastExpiresAt;
+      now + this.#outlet.drainMs(this.length) > (this.#lastExpiresAt ?? Infinity);
     for (let waiter = this.#next(); waiter !== undefined; waiter = this.#next()) {
       const passAt = this.#outlet.nextPassAt(waiter, this.#waitingSince, now);
       if (now >= this.#lateAt(waiter)) this.#reject(waiter, now);
@@ -285,8 +294,16 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   }
 
   #next(): W | undefined {
-    for (const rank of this.#ranks) {
-      const waiter = this.isShedding ? rank.mostPromising : rank.mostUrgent;
+    const first = this.#firstFrom(RANKS.endsLocks);
+    if (first?.rank !== RANKS.endsLocks) return first;
+    const second = this.#firstFrom(RANKS.high);
+    return second !== undefined && first.yieldsTo(second) ? second : first;
+  }
+
+  #firstFrom(highestRank: number): W | undefined {
+    for (let index = highestRank; index <= RANKS.low; index++) {
+      const rank = this.#ranks[index];
+      const waiter = this.isShedding ? rank?.mostPromising : rank?.mostUrgent;
       if (waiter !== undefined) return waiter;
     }
     return undefined;

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+// Rule 1 for calls that need most of their timeout. Few scenes of `drawScene()` are this close to the deadline.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { countOk } from "./contract.ts";
+import { runScene } from "./run.ts";
+import { Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
+
+const SLOW = { timeout: 300_000 };
+const LOAD = { role: "main", client: 0, valueBytes: 20, callbackMs: 0 } as const;
+
+function sceneOf(scene: Pick<Scene, "seed" | "roundTripMs" | "capacity" | "clients" | "loads">): Scene {
+  return {
+    ...{ ...scene, theme: "free", jitter: 0, variability: 0, hasRandomArrivals: true, offered: 1 },
+    ...{ from: 0, to: Math.max(...scene.loads.map(({ to }) => to)), disturbance: undefined },
+    stores: [{ serviceMs: 2_000 / scene.capacity, concurrency: 2 }],
+  };
+}
+
+/** A burst that takes longer than its timeout, beside a light load of the same client. */
+function burstOf(seed: number, workload: Load["workload"]): Scene {
+  const draw = new Draw(seed);
+  const timeoutMs = draw.log(500, 4_000);
+  const capacity = draw.log(200, 600) * 1_000 / timeoutMs;
+  const rate = capacity / WORKLOADS[workload].requests;
+  const ms = timeoutMs * draw.log(0.005, 0.1);
+  const load = { ...LOAD, workload, timeoutMs };
+  return sceneOf({
+    ...{ seed, capacity, clients: [true], roundTripMs: draw.log(0.3, 5) },
+    loads: [
+      { ...load, from: 0, to: 2 * timeoutMs, pace: { rate: rate * draw.log(0.02, 0.1) } },
+      {
+        ...load,
+        from: timeoutMs,
+        to: timeoutMs + ms,
+        pace: { rate: rate * draw.log(1, 1.6) * timeoutMs / ms },
+      },
+    ],
+  });
+}
+
+/** A light client, beside one whose callers gradually fill the store's queue. */
+function neighborOf(seed: number): Scene {
+  const draw = new Draw(seed);
+  const timeoutMs = draw.log(500, 4_000);
+  const perTimeout = draw.log(80, 160);
+  const capacity = perTimeout * 1_000 / timeoutMs;
+  const share = draw.between(0.1, 0.25);
+  const steps = 8;
+  const callers = Math.round(perTimeout * draw.between(0.6, 0.7) * (1 - share) / steps);
+  const load = { ...LOAD, workload: "raw put", timeoutMs, to: 14 * timeoutMs } as const;
+  return sceneOf({
+    ...{ seed, capacity, clients: [true, false], roundTripMs: draw.log(0.3, 5) },
+    loads: [
+      { ...load, from: 0, pace: { rate: capacity * share } },
+      ...Array.from({ length: steps }, (_, step) => {
+        return { ...load, client: 1, from: timeoutMs * (1 + step / 4), pace: { callers } };
+      }),
+    ],
+  });
+}
+
+/** The successes of the first client, as a part of those with admission control off. */
+async function ratiosOf(count: number, draw: (seed: number) => Scene): Promise<number[]> {
+  const successes = async (seed: number, isOn: boolean): Promise<number> =>
+    countOk((await runScene(draw(seed), isOn)).calls.filter(({ load }) => load.client === 0));
+  const ratios: number[] = [];
+  for (let seed = 1; seed <= count; seed++) {
+    ratios.push(await successes(seed, true) / Math.max(1, await successes(seed, false)));
+  }
+  return ratios;
+}
+
+for (const workload of ["raw put", "read", "optimistic", "two regions"] as const) {
+  test(`only the excess of a burst is rejected (${workload})`, SLOW, async () => {
+    const ratios = await ratiosOf(6, (seed) => burstOf(seed, workload));
+    assert.ok(Math.min(...ratios) >= 0.95, `${ratios}`);
+  });
+}
+
+test("a light client does not wait out its timeout behind the queue of a neighbor", SLOW, async () => {
+  const ratios = await ratiosOf(12, neighborOf);
+  // A few scenes still break the rule; see "Where it falls short" in the manual.
+  assert.ok(ratios.filter((ratio) => ratio < 1).length <= 2 && Math.min(...ratios) >= 0.8, `${ratios}`);
+});
