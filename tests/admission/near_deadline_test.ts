@@ -79,6 +79,34 @@ for (const workload of ["raw put", "read", "optimistic", "two regions"] as const
   });
 }
 
+test("the commits of a burst do not hold up the transactions on a hot key", SLOW, async () => {
+  const outcomes: string[] = [];
+  for (let seed = 1; seed <= 4; seed++) {
+    const draw = new Draw(seed);
+    const capacity = draw.log(150, 300);
+    const { calls } = await runScene(
+      sceneOf({
+        ...{ seed, capacity, clients: [true], roundTripMs: draw.log(0.3, 5) },
+        loads: [
+          { ...LOAD, workload: "hot key", timeoutMs: 2_000, from: 0, to: 12_000, pace: { rate: 1 } },
+          {
+            ...LOAD,
+            workload: "two regions",
+            timeoutMs: 10_000,
+            from: 2_000,
+            to: 2_100,
+            pace: { rate: 25 * capacity },
+          },
+        ],
+      }),
+      true,
+    );
+    outcomes.push(...calls.filter(({ load }) => load.workload === "hot key").map(({ outcome }) => outcome));
+  }
+  const successes = outcomes.filter((outcome) => outcome === "ok").length;
+  assert.ok(successes >= 0.8 * outcomes.length, `${successes} of ${outcomes.length}`);
+});
+
 test("a light client does not wait out its timeout behind the queue of a neighbor", SLOW, async () => {
   const ratios = await ratiosOf(12, neighborOf);
   // A few scenes still break the rule; see "Where it falls short" in the manual.

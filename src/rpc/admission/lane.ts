@@ -110,13 +110,6 @@ class WaitingRequest extends Waiter implements Attempt {
     this.isStarted = work.isStarted;
     this.roundTrips = work.roundTrips;
   }
-
-  /** Otherwise, the background commits of a burst's first transactions would use up the time of the others. */
-  override yieldsTo(other: this): boolean {
-    const { command, priority } = this.request;
-    return command.cost.endsLocks && other.isStarted && other.flow.writesData &&
-      other.rank <= rankOf(priority) && other.queuedAt < this.queuedAt && other.expiresAt < this.expiresAt;
-  }
 }
 
 export class Lane implements Outlet<WaitingRequest> {
@@ -132,6 +125,8 @@ export class Lane implements Outlet<WaitingRequest> {
   #successes = 0;
   /** The pending requests that can wait for a lock in the store. */
   #lockRequests = 0;
+  /** Whether a request has taken, checked or rolled back a lock since the queue was last empty. */
+  #mayHaveContention = false;
 
   constructor(labels: Lane["labels"], deps: LaneDeps) {
     this.labels = labels;
@@ -182,6 +177,8 @@ export class Lane implements Outlet<WaitingRequest> {
         ? undefined
         : this.#deps.clock.timer(maxWaitMs, () =>
           this.queue.cancel(waiter, "timeout", "its turn did not come in time"));
+      if (this.queue.length === 0) this.#mayHaveContention = this.#lockRequests > 0;
+      this.#mayHaveContention ||= waiter.flow.hasLockWaits;
       if (!work.isStarted) work.addWaiting(waiter);
       this.queue.add(waiter, now, (error) => {
         timer?.cancel();
@@ -239,6 +236,13 @@ export class Lane implements Outlet<WaitingRequest> {
     const { queue } = this;
     const others = Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1);
     return this.lateness.neededMs(waiter, queue.isShedding, others + this.#deps.waitingBefore(this));
+  }
+
+  /** Otherwise, the background commits of a burst's first transactions would use up the time of the others. */
+  yieldsTo({ request, queuedAt, expiresAt }: WaitingRequest, other: WaitingRequest): boolean {
+    return !this.#mayHaveContention && request.command.cost.endsLocks && other.isStarted &&
+      other.flow.writesData &&
+      other.rank <= rankOf(request.priority) && other.queuedAt < queuedAt && other.expiresAt < expiresAt;
   }
 
   pass(waiter: WaitingRequest, now: number): void {

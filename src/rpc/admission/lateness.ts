@@ -65,8 +65,8 @@ export class Lateness {
   lastChanceAt({ expiresAt, request }: WaitingRequest, waiting: number): number {
     const { state, size } = this.#window;
     const { inFlight, latencyMs } = this.#estimator;
-    if (state !== "queued" || inFlight + waiting > 2 * size) return Infinity;
-    return expiresAt - latencyMs * LAST_CHANCE * (1 + this.#laterRoundTrips(request.operation));
+    if (state !== "queued" || inFlight + waiting > size * OVERSHOOT) return Infinity;
+    return expiresAt - latencyMs * OVERSHOOT * (1 + this.#laterRoundTrips(request.operation));
   }
 
   /**
@@ -119,5 +119,5 @@ export class Lateness {
 
 /** Under a limit, a write is sent only with this many times the expected queueing delay left. */
 const WRITE_MARGIN = 1.3;
-/** A `queued` window holds a call only while it has this many times the latency left for each round trip. */
-const LAST_CHANCE = 1.5;
+/** A `queued` window may exceed its size by this factor, which can raise the latency as much. */
+const OVERSHOOT = 1.5;

@@ -32,6 +32,8 @@ export interface Outlet<W> {
   drainMs(count: number): number;
   /** The time that a waiter needs after it has passed. */
   neededMs(waiter: W): number;
+  /** Whether a waiter that ends locks lets the next one of another rank go first. */
+  yieldsTo?(waiter: W, other: W): boolean;
   pass(waiter: W, now: number): void;
   /** Creates the error of a waiter that did not pass. Without a reason, it describes the overload. */
   error(waiter: W, kind: ErrorKind, reason?: string): TikvError;
@@ -82,11 +84,6 @@ export class Waiter implements HeapEntry, AbortListener {
 
   get isDone(): boolean {
     return this.queue === undefined;
-  }
-
-  /** Whether a waiter that ends locks lets the next one of another rank go first. */
-  yieldsTo(_other: this): boolean {
-    return false;
   }
 
   onAbort(): void {
@@ -297,7 +294,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     const first = this.#firstFrom(RANKS.endsLocks);
     if (first?.rank !== RANKS.endsLocks) return first;
     const second = this.#firstFrom(RANKS.high);
-    return second !== undefined && first.yieldsTo(second) ? second : first;
+    return second !== undefined && this.#outlet.yieldsTo?.(first, second) === true ? second : first;
   }
 
   #firstFrom(highestRank: number): W | undefined {
