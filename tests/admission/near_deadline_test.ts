@@ -80,7 +80,7 @@ for (const workload of ["raw put", "read", "optimistic", "two regions"] as const
 }
 
 test("the commits of a burst do not hold up the transactions on a hot key", SLOW, async () => {
-  const outcomes: string[] = [];
+  let [successes, total] = [0, 0];
   for (let seed = 1; seed <= 4; seed++) {
     const draw = new Draw(seed);
     const capacity = draw.log(150, 300);
@@ -101,10 +101,11 @@ test("the commits of a burst do not hold up the transactions on a hot key", SLOW
       }),
       true,
     );
-    outcomes.push(...calls.filter(({ load }) => load.workload === "hot key").map(({ outcome }) => outcome));
+    const hotCalls = calls.filter(({ load }) => load.workload === "hot key");
+    successes += countOk(hotCalls);
+    total += hotCalls.length;
   }
-  const successes = outcomes.filter((outcome) => outcome === "ok").length;
-  assert.ok(successes >= 0.8 * outcomes.length, `${successes} of ${outcomes.length}`);
+  assert.ok(successes >= 0.8 * total, `${successes} of ${total}`);
 });
 
 test("a light client does not wait out its timeout behind the queue of a neighbor", SLOW, async () => {

@@ -238,7 +238,7 @@ export class Lane implements Outlet<WaitingRequest> {
     return this.lateness.neededMs(waiter, queue.isShedding, others + this.#deps.waitingBefore(this));
   }
 
-  /** Otherwise, the background commits of a burst's first transactions would use up the time of the others. */
+  /** Keeps the background commits of a burst's first transactions from using up the time of the others. */
   yieldsTo({ request, queuedAt, expiresAt }: WaitingRequest, other: WaitingRequest): boolean {
     return !this.#mayHaveContention && request.command.cost.endsLocks && other.isStarted &&
       other.flow.writesData &&
