@@ -10,7 +10,9 @@ import { type Disturbance, Draw, type Load, type Scene, WORKLOADS } from "./scen
 import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
-const SEEDS = 6;
+const SEEDS = [1, 2, 3, 4, 5, 6];
+/** A peak of the latency started a limit in this scene, although the rate of calls had not changed. */
+const REGRESSION = { title: "keeps changing", seed: 11 };
 /** This scene breaks rule 1, and only its loss is bounded; see "Where it falls short" in the manual. */
 const KNOWN_MISS = { title: "keeps changing", seed: 1, leastShare: 0.7 };
 
@@ -97,7 +99,7 @@ function sceneOf(
 }
 
 for (const [title, drawPlan] of Object.entries(PLANS)) {
-  for (let seed = 1; seed <= SEEDS; seed++) {
+  for (const seed of title.includes(REGRESSION.title) ? [...SEEDS, REGRESSION.seed] : SEEDS) {
     test(`${title} (seed ${seed})`, SLOW, async () => {
       const draw = new Draw(seed);
       // Keeps the round trip below the second that `isHealthy()` allows a store.

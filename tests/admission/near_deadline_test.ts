@@ -110,6 +110,6 @@ test("the commits of a burst do not hold up the transactions on a hot key", SLOW
 
 test("a light client does not wait out its timeout behind the queue of a neighbor", SLOW, async () => {
   const ratios = await ratiosOf(12, neighborOf);
-  // A few scenes still break the rule; see "Where it falls short" in the manual.
-  assert.ok(ratios.filter((ratio) => ratio < 1).length <= 2 && Math.min(...ratios) >= 0.8, `${ratios}`);
+  // One scene still breaks the rule; see "Where it falls short" in the manual.
+  assert.ok(ratios.filter((ratio) => ratio < 1).length <= 1 && Math.min(...ratios) >= 0.9, `${ratios}`);
 });

@@ -15,7 +15,16 @@ function windowWith(inFlight: number): { estimator: Estimator; window: Window; r
   const estimator = new Estimator();
   const window = new Window(estimator, new ManualClock());
   const flow = new Flow(false, false);
-  const request = { flow, timeoutMs: 1_000, sequence: 1, sentAt: 0, load: 1, flowLoad: 1, servedBefore: 0 };
+  const request = {
+    flow,
+    timeoutMs: 1_000,
+    sequence: 1,
+    sentAt: 0,
+    load: 1,
+    flowLoad: 1,
+    servedBefore: 0,
+    callRate: 0,
+  };
   window.budget.add(1_000, 0, 0);
   for (let count = 0; count < inFlight; count++) estimator.onSent(flow, 0);
   return { estimator, window, request };

@@ -38,6 +38,11 @@ export class Work {
     this.deadline = transaction;
   }
 
+  /** Whether none of its requests has been sent or has waited. */
+  get isNew(): boolean {
+    return !this.isStarted && this.#waiting === undefined;
+  }
+
   /** Registers a request that waits before the work has started. */
   addWaiting(request: WaitingRequest): void {
     (this.#waiting ??= []).push(request);

@@ -3,14 +3,14 @@
 // drains. See `docs/contributing/admission.md`.
 
 import type { Descriptor } from "../commands/descriptor.ts";
+import { Arrivals } from "./arrivals.ts";
 import { Flow, type Sample } from "./flow.ts";
-import { ProvenRate } from "./proven_rate.ts";
 import { Saturation } from "./saturation.ts";
-
-export const INTERVALS_PER_ROUND_TRIP = 5;
+import { INTERVALS_PER_ROUND_TRIP } from "./thresholds.ts";
 
 /** The estimates are updated once per interval. Each flow counts in proportion to its recent requests in flight. */
 export class Estimator {
+  readonly arrivals: Arrivals = new Arrivals();
   inFlight = 0;
   /** The means of the requests that were last served; see `Sample`. */
   latencyMs = 0;
@@ -33,7 +33,6 @@ export class Estimator {
   readonly #saturations: (Saturation | undefined)[] = [];
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
-  readonly #proven = new ProvenRate();
   #startedAt = -Infinity;
   /** The slowest recent request. */
   readonly #peak = { latencyMs: 0, load: 1, at: -Infinity };
@@ -45,9 +44,9 @@ export class Estimator {
     return this.settledBaseMs < Infinity;
   }
 
-  /** The highest estimate, because a client that is unsure admits. Under a limit, the load is not random. */
+  /** The higher estimate, because a client that is unsure admits. */
   get drainRate(): number {
-    return Math.max(this.limitedAt === Infinity ? this.#proven.rate : this.rate, this.usualRate);
+    return Math.max(this.rate, this.usualRate);
   }
 
   /** The latency of a new request, if the requests in flight are all in the store's queue. */
@@ -121,10 +120,10 @@ export class Estimator {
     }
     this.intervalMs = now - this.#startedAt;
     this.#startedAt = now;
+    this.arrivals.onInterval(sample.callRate, now);
     this.#measureFlows(budgetMs, now);
     this.#measureMeans();
     this.#measureUsualRate();
-    this.#proven.observe(this, budgetMs, now);
     return true;
   }
 

@@ -150,6 +150,8 @@ export interface Sample {
   /** Its flow's `inFlight` and `totalServed` at that time. */
   readonly flowLoad: number;
   readonly servedBefore: number;
+  /** See `Arrivals`. */
+  readonly callRate: number;
 }
 
 const STRAGGLER_AGE = 2;

@@ -51,6 +51,7 @@ export class Permit implements Sample, Attempt {
   readonly load: number;
   readonly flowLoad: number;
   readonly servedBefore: number;
+  readonly callRate: number;
   readonly sentAt: number;
   /** When its call times out. */
   readonly expiresAt: number;
@@ -74,6 +75,7 @@ export class Permit implements Sample, Attempt {
     this.load = estimator.inFlight;
     this.flowLoad = this.flow.inFlight;
     this.servedBefore = this.flow.totalServed;
+    this.callRate = estimator.arrivals.callRate;
     this.sentAt = now;
     this.expiresAt = earlierDeadline(operation).at;
   }
@@ -159,6 +161,8 @@ export class Lane implements Outlet<WaitingRequest> {
     if (rank === RANKS.high && window.state === "limited") window.budget.onHighPriority(now);
     if (command.cost.endsLocks) window.budget.addCleanup(budgetMs, now);
     else window.budget.add(budgetMs, estimator.baseMs, now);
+    const isNewCall = (work?.isNew ?? operation.attempts === 0) && !command.cost.endsLocks;
+    estimator.arrivals.onRequest(isNewCall, window.budget.ms * this.#transactions.weightedRoundTrips, now);
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData && now + this.lateness.writeMs > earlierDeadline(operation).at;

@@ -9,6 +9,8 @@ export const HEADROOM = 1.3;
 export const NEGLIGIBLE = 0.04;
 /** How long the earlier behavior of a store counts. */
 export const MEMORY_BUDGETS = 8;
+/** How often the estimates are updated. */
+export const INTERVALS_PER_ROUND_TRIP = 5;
 
 /** Whether a latency is clearly above its base. */
 export function isQueued(latencyMs: number, baseMs: number, budgetMs: number): boolean {

@@ -2,8 +2,8 @@
 // Detects a latency that varies whatever the client sends. Its peaks look like a queue, and no base explains them,
 // because a base follows the troughs. Unlike a queue, it also falls while the load stays the same.
 
-import { type Estimator, INTERVALS_PER_ROUND_TRIP } from "./estimator.ts";
-import { MEMORY_BUDGETS, NEGLIGIBLE } from "./thresholds.ts";
+import type { Estimator } from "./estimator.ts";
+import { INTERVALS_PER_ROUND_TRIP, MEMORY_BUDGETS, NEGLIGIBLE } from "./thresholds.ts";
 
 /** A fall to this part of a latency is more than noise. */
 export const FALL_RATIO = 0.6;

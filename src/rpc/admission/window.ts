@@ -47,6 +47,9 @@ export class Window {
   /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
   #excessAt = -Infinity;
   #queueAt = -Infinity;
+  #timedOutAt = -Infinity;
+  /** Whether a request has recently timed out or been rejected, as of the last interval. */
+  #hasFailures = false;
   #openedAt = 0;
   #openIntervals = 0;
   /** When the state was last confirmed, and when and where a request was last sent. */
@@ -152,6 +155,7 @@ export class Window {
 
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
+    this.#timedOutAt = now;
     this.#steady.interrupt();
     if (!this.#silence.onTimeout(sample, now)) return;
     this.#confirmedAt = now;
@@ -167,6 +171,8 @@ export class Window {
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
     const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
+    const memoryMs = this.budget.ms * backlog.roundTrips * TIMEOUT_MEMORY;
+    this.#hasFailures = backlog.isShedding || now - this.#timedOutAt < memoryMs;
     this.#variation.observe(this.#estimator, this.budget.ms, now);
     this.#limit?.onInterval(now);
     const { isLivelocked } = backlog;
@@ -197,10 +203,12 @@ export class Window {
       return;
     }
     this.#endLimit();
+    const keepsUp = this.state === "open" || this.#steady.matches(backlog.pending, latencyMs);
+    if (keepsUp && !this.#hasFailures) this.#estimator.arrivals.onSustained(this.#estimator.intervalMs);
     if (state !== "open") this.#openedAt = now;
     if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
-    this.size = Math.max(grown, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
+    this.size = Math.max(grown, usualRate * this.#allowedMs, this.#harmlessLoad);
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
@@ -240,6 +248,13 @@ export class Window {
     return this.#estimator.inFlight - (attempt.flow === flow ? 0 : flow.inFlight) < this.size;
   }
 
+  /** The requests that are no overload, whatever their latency. */
+  get #harmlessLoad(): number {
+    const { arrivals, drainRate } = this.#estimator;
+    const rate = Math.max(drainRate, this.#variation.peakRate);
+    return Math.max(MIN_OVERLOAD_REQUESTS, this.#hasFailures ? 0 : arrivals.usualLoad(rate, this.budget.ms));
+  }
+
   /** The requests that the store can serve within the budget. */
   get #capacity(): number {
     const { latencyMs, baseMs, drainRate } = this.#estimator;
@@ -249,7 +264,7 @@ export class Window {
       ? latencyMs * (budgetMs - baseMs) / Math.max(0, latencyMs - baseMs)
       : 0;
     const ms = Math.min(Math.max(scaledMs, budgetMs), budgetMs * HEADROOM);
-    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, MIN_OVERLOAD_REQUESTS);
+    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, this.#harmlessLoad);
   }
 
   /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
@@ -266,6 +281,7 @@ const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
+const TIMEOUT_MEMORY = 2;
 const EXIT_RATIO = 0.55;
 const SETTLED_INTERVALS = 10;
 const OTHER_REGION_PROBE_DELAY = 0.75;
