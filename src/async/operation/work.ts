@@ -17,6 +17,8 @@ export class Work {
   /** The deadline of the enclosing `client.transaction()`, which its calls do not inherit. */
   readonly deadline: Pick<Deadline, "at" | "startedAt"> | undefined;
   isStarted = false;
+  /** The admission lane of its latest request. In any other lane, it counts as a new call. */
+  lane: object | undefined;
   /** Whether it has requested pessimistic locks, so that others may be waiting for its commit. */
   hasLocks = false;
   /** How often a transaction has sent requests after waiting for earlier ones. */
@@ -36,11 +38,6 @@ export class Work {
   constructor(transaction?: Pick<Deadline, "at" | "startedAt">) {
     this.isTransaction = transaction !== undefined;
     this.deadline = transaction;
-  }
-
-  /** Whether none of its requests has been sent or has waited. */
-  get isNew(): boolean {
-    return !this.isStarted && this.#waiting === undefined;
   }
 
   /** Registers a request that waits before the work has started. */

@@ -23,10 +23,10 @@ export class Arrivals {
 
   /** @param periodMs the time that a call has for all of its round trips */
   onRequest(isNewCall: boolean, periodMs: number, now: number): void {
-    this.#periodMs = Math.max(1, periodMs);
     this.#decayedAt = Math.min(this.#decayedAt, now);
     // The requests of one millisecond share a `Math.exp()`.
     if (now - this.#decayedAt >= 1) this.#decay(now);
+    this.#periodMs = Math.max(1, periodMs);
     const rate = 1 / this.#periodMs;
     this.#requests += rate;
     if (isNewCall) this.#calls += rate;

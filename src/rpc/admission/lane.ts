@@ -161,7 +161,9 @@ export class Lane implements Outlet<WaitingRequest> {
     if (rank === RANKS.high && window.state === "limited") window.budget.onHighPriority(now);
     if (command.cost.endsLocks) window.budget.addCleanup(budgetMs, now);
     else window.budget.add(budgetMs, estimator.baseMs, now);
-    const isNewCall = (work?.isNew ?? operation.attempts === 0) && !command.cost.endsLocks;
+    const isNewCall = !command.cost.endsLocks &&
+      (work === undefined ? operation.attempts === 0 : work.lane !== this);
+    if (work !== undefined) work.lane = this;
     estimator.arrivals.onRequest(isNewCall, window.budget.ms * this.#transactions.weightedRoundTrips, now);
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
@@ -183,6 +185,8 @@ export class Lane implements Outlet<WaitingRequest> {
           this.queue.cancel(waiter, "timeout", "its turn did not come in time"));
       if (this.queue.length === 0) this.#mayHaveContention = this.#lockRequests > 0;
       this.#mayHaveContention ||= waiter.flow.hasLockWaits;
+      // A single call has no work until it waits.
+      work.lane = this;
       if (!work.isStarted) work.addWaiting(waiter);
       this.queue.add(waiter, now, (error) => {
         timer?.cancel();

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CallLimit } from "../../src/async/operation/call_limit.ts";
+import { Operation } from "../../src/async/operation/operation.ts";
+import { Work } from "../../src/async/operation/work.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { ManualClock, SeededRandom } from "../../src/playground/mod.ts";
+import { Admission } from "../../src/rpc/admission/admission.ts";
+import { Arrivals } from "../../src/rpc/admission/arrivals.ts";
+import { KvGet } from "../../src/rpc/commands/descriptors.ts";
+
+test("a call with a long timeout does not revive the rate of earlier calls", () => {
+  const arrivals = new Arrivals();
+  for (let now = 0; now < 1_000; now++) arrivals.onRequest(true, 500, now);
+  assert.ok(Math.abs(arrivals.callRate - 1) < 0.01, `${arrivals.callRate}`);
+  arrivals.onRequest(true, 30_000, 11_000);
+  assert.ok(arrivals.callRate < 0.001, `${arrivals.callRate}`);
+});
+
+test("a transaction is a new call at each store that it reaches", () => {
+  const clock = new ManualClock();
+  const calls = new CallLimit({ clock, maxPendingCalls: 10, onRejected: assert.fail });
+  const admission = new Admission({ clock, calls, observer: undefined, onRejected: assert.fail });
+  const deadline = Deadline.after(clock, 1_000);
+  const environment = { clock, random: new SeededRandom(1) };
+  const operation = new Operation("txn.get", { deadline, environment, work: new Work(deadline) });
+  const request = { command: KvGet, operation, attemptTimeoutMs: 1_000, priority: 0, bytes: 0 };
+  const [first = 0, ...later] = ["a", "b", "b"].map((address) =>
+    admission.lane(address, request).tryAcquire(request, clock.now())?.callRate
+  );
+  assert.ok(first > 0);
+  assert.deepEqual(later, [first, first]);
+});
