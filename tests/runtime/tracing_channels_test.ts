@@ -77,6 +77,8 @@ test("[OBS-050] a dial is a child span of the call that waits for it, and shared
 
 test("a background timer does not inherit the caller's async context", async () => {
   const request = new AsyncLocalStorage<string>();
+  // A background timer does not keep the event loop alive.
+  const keepAlive = setInterval(() => {}, 1_000);
   const stores = await request.run(
     "mine",
     () =>
@@ -86,5 +88,6 @@ test("a background timer does not inherit the caller's async context", async () 
         ),
       ),
   );
+  clearInterval(keepAlive);
   assert.deepEqual(stores, ["mine", undefined]);
 });
