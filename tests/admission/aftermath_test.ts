@@ -68,6 +68,28 @@ for (let seed = 1; seed <= 4; seed++) {
   });
 }
 
+// A client that retested a settled base would lose a few round trips of throughput in each period.
+for (let seed = 1; seed <= 4; seed++) {
+  test(`a client that knows its distance keeps an overloaded store busy (seed ${seed})`, SLOW, async () => {
+    const draw = new Draw(seed);
+    const timeoutMs = draw.log(600, 1_200);
+    const perTimeout = draw.log(200, 300);
+    const capacity = perTimeout * 1_000 / timeoutMs;
+    const roundTripMs = timeoutMs * draw.between(0.3, 0.45);
+    const [from, to] = [6 * timeoutMs, 24 * timeoutMs];
+    const light = sceneOf(
+      { seed, clients: [true], roundTripMs, capacity, to: from, disturbance: undefined },
+      { workload: "raw get", timeoutMs, pace: { rate: capacity * 0.3 } },
+    );
+    const pace = { rate: capacity * draw.between(1.5, 2.5) };
+    const loads = light.loads.flatMap((load) => [load, { ...load, from, to, pace }]);
+    const { calls } = await runScene({ ...light, to, loads }, true);
+    const goodput = countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to)) / 12 /
+      perTimeout;
+    assert.ok(goodput >= 0.99, `${goodput}`);
+  });
+}
+
 test("long transactions that start together do not keep timing out", SLOW, async () => {
   const goodputs: number[] = [];
   for (let seed = 1; seed <= 8; seed++) {

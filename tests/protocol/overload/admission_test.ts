@@ -75,6 +75,17 @@ for (const roundTripMs of [1, 50, 300]) {
   );
 }
 
+test("a burst of 64 calls does not wait for a store that is known to be fast", async () => {
+  await withVirtualCluster(async (fixture) => {
+    const [client, events] = await openObserved(fixture);
+    await client.raw.get("key");
+    const startedAt = fixture.clock.now();
+    await times(64, (index) => client.raw.get(`${index}`));
+    assert.equal(fixture.clock.now() - startedAt, 1);
+    assert.deepEqual(events, []);
+  }, { stores: 1, ...withRoundTrip(1) });
+});
+
 test("thousands of transactions per second keep their goodput when PD is 50 ms away", SLOW, async () => {
   await withVirtualCluster(async (fixture) => {
     const client = await fixture.open({ timeoutMs: 2_000 });
