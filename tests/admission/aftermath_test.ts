@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk } from "./contract.ts";
-import { runScene } from "./run.ts";
+import { type Call, runScene } from "./run.ts";
 import { Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -24,6 +24,10 @@ function sceneOf(
       return { ...load, role: "main", client, from: 0, to, valueBytes: 20, callbackMs: 0 };
     }),
   };
+}
+
+function countOkInSecondHalf(calls: readonly Call[], to: number): number {
+  return countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to));
 }
 
 for (let seed = 1; seed <= 8; seed++) {
@@ -63,7 +67,7 @@ for (let seed = 1; seed <= 4; seed++) {
       { workload: "raw get", timeoutMs, pace: { rate: capacity * draw.between(1.5, 2.5) } },
     );
     const { calls } = await runScene(scene, true);
-    const goodput = countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to)) / 6 / perTimeout;
+    const goodput = countOkInSecondHalf(calls, to) / 6 / perTimeout;
     assert.ok(goodput >= 0.8, `${goodput}`);
   });
 }
@@ -84,8 +88,7 @@ for (let seed = 1; seed <= 4; seed++) {
     const pace = { rate: capacity * draw.between(1.5, 2.5) };
     const loads = light.loads.flatMap((load) => [load, { ...load, from, to, pace }]);
     const { calls } = await runScene({ ...light, to, loads }, true);
-    const goodput = countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to)) / 12 /
-      perTimeout;
+    const goodput = countOkInSecondHalf(calls, to) / 12 / perTimeout;
     assert.ok(goodput >= 0.99, `${goodput}`);
   });
 }
@@ -105,7 +108,7 @@ test("long transactions that start together do not keep timing out", SLOW, async
       { workload: "long", timeoutMs, pace: { callers } },
     );
     const { calls } = await runScene(scene, true);
-    const goodput = countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to)) / 4 / perTimeout;
+    const goodput = countOkInSecondHalf(calls, to) / 4 / perTimeout;
     goodputs.push(goodput);
   }
   assert.ok(goodputs.reduce((sum, goodput) => sum + goodput) / goodputs.length >= 0.8, `${goodputs}`);
