@@ -118,10 +118,11 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   });
   const running = new InFlightCalls(idleDetector, calls);
   const observer = observe === noopObserver ? undefined : observe;
-  const admission = new Admission({ clock, observer, calls, onRejected: warn });
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
+  const distanceMs = (): number => pd.conn.channel.lowestLatencyMs ?? 0;
+  const admission = new Admission({ clock, observer, calls, onRejected: warn, distanceMs });
   try {
     const shared = getSharedMetadata(transport, pd);
     pd.mode.share(shared);

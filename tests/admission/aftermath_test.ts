@@ -72,7 +72,7 @@ for (let seed = 1; seed <= 4; seed++) {
   });
 }
 
-// A client that retested a settled base would lose a few round trips of throughput in each period.
+// A drain below the distance would cost a few round trips of throughput in each period.
 for (let seed = 1; seed <= 4; seed++) {
   test(`a client that knows its distance keeps an overloaded store busy (seed ${seed})`, SLOW, async () => {
     const draw = new Draw(seed);
@@ -116,7 +116,10 @@ test("long transactions that start together do not keep timing out", SLOW, async
   assert.ok(Math.min(...goodputs) >= 0.6, `${goodputs}`);
 });
 
-for (let seed = 1; seed <= 16; seed++) {
+/** A limit whose target was below the distance kept the windows of these scenes small for many seconds. */
+const DISTANT_REGRESSIONS = [2034, 2039, 2048, 2070, 2074];
+
+for (const seed of [...Array.from({ length: 16 }, (_, index) => index + 1), ...DISTANT_REGRESSIONS]) {
   test(`a distant client recovers from a hiccup in its first round trips (seed ${seed})`, SLOW, async () => {
     const draw = new Draw(seed);
     const roundTripMs = draw.between(150, 400);
@@ -125,8 +128,8 @@ for (let seed = 1; seed <= 16; seed++) {
     const from = roundTripMs * draw.between(0, 4);
     const to = from + timeoutMs * draw.log(0.5, 3);
     const kind = draw.pick(["frozen store", "slow store", "latency step"]);
-    // This only checks that no state is permanent. A distant client can need longer than rule 3 allows.
-    const calmAt = to + 12 * timeoutMs;
+    // A slow store first works off the reads that have timed out.
+    const calmAt = to + 3_000 + (kind === "slow store" ? 3 * timeoutMs : 0);
     const scene = sceneOf({
       ...{ seed, clients: [true], roundTripMs, capacity: 2 * rate, to: calmAt + 2 * timeoutMs },
       disturbance: { kind, from, to, delayMs: timeoutMs * draw.between(0.4, 1), slowdown: 6 },

@@ -19,10 +19,28 @@ test("a call with a long timeout does not revive the rate of earlier calls", () 
   assert.ok(arrivals.callRate < 0.001, `${arrivals.callRate}`);
 });
 
+test("a burst after a pause is a surge long before it amounts to the calls of a usual period", () => {
+  const arrivals = new Arrivals();
+  for (let now = 0; now < 5_000; now++) {
+    arrivals.onRequest(true, 1_000, now);
+    arrivals.onInterval(arrivals.callRate, now);
+    arrivals.onSustained(1);
+  }
+  assert.equal(arrivals.isSurge, false);
+  for (let call = 0; call < 200; call++) arrivals.onRequest(true, 1_000, 10_000);
+  assert.equal(arrivals.isSurge, true);
+});
+
 test("a transaction is a new call at each store that it reaches", () => {
   const clock = new ManualClock();
   const calls = new CallLimit({ clock, maxPendingCalls: 10, onRejected: assert.fail });
-  const admission = new Admission({ clock, calls, observer: undefined, onRejected: assert.fail });
+  const admission = new Admission({
+    clock,
+    calls,
+    distanceMs: () => 0,
+    observer: undefined,
+    onRejected: assert.fail,
+  });
   const deadline = Deadline.after(clock, 1_000);
   const environment = { clock, random: new SeededRandom(1) };
   const operation = new Operation("txn.get", { deadline, environment, work: new Work(deadline) });

@@ -4,17 +4,15 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk, findBreaches } from "./contract.ts";
+import { findBreaches } from "./contract.ts";
 import { runScene } from "./run.ts";
 import { type Disturbance, Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
 import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 const SEEDS = [1, 2, 3, 4, 5, 6];
-/** A peak of the latency started a limit in this scene, although the rate of calls had not changed. */
-const REGRESSION = { title: "keeps changing", seed: 11 };
-/** This scene breaks rule 1, and only its loss is bounded; see "Where it falls short" in the manual. */
-const KNOWN_MISS = { title: "keeps changing", seed: 1, leastShare: 0.7 };
+/** A peak of the latency started a limit in these scenes, although the rate of calls had not changed. */
+const REGRESSIONS = { title: "keeps changing", seeds: [11, 23, 2005, 2021, 2095] };
 
 interface Plan {
   readonly roundTripMs: number;
@@ -99,16 +97,14 @@ function sceneOf(
 }
 
 for (const [title, drawPlan] of Object.entries(PLANS)) {
-  for (const seed of title.includes(REGRESSION.title) ? [...SEEDS, REGRESSION.seed] : SEEDS) {
+  for (const seed of title.includes(REGRESSIONS.title) ? [...SEEDS, ...REGRESSIONS.seeds] : SEEDS) {
     test(`${title} (seed ${seed})`, SLOW, async () => {
       const draw = new Draw(seed);
       // Keeps the round trip below the second that `isHealthy()` allows a store.
       const timeoutMs = draw.log(600, 1_200);
       const scene = sceneOf(seed, timeoutMs, drawPlan(draw, timeoutMs));
       const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
-      const isKnownMiss = title.includes(KNOWN_MISS.title) && seed === KNOWN_MISS.seed &&
-        countOk(comparison.on.calls) >= KNOWN_MISS.leastShare * countOk(comparison.off.calls);
-      const breaches = findBreaches(comparison).filter(({ rule }) => !(isKnownMiss && rule === 1));
+      const breaches = findBreaches(comparison);
       assert.deepEqual(breaches, [], `${JSON.stringify(breaches)}\n${describeComparison(comparison)}`);
     });
   }

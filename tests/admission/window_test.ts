@@ -12,7 +12,7 @@ import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
 import { Window } from "../../src/rpc/admission/window.ts";
 
 function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
-  const estimator = new Estimator();
+  const estimator = new Estimator(() => 0);
   const window = new Window(estimator, new ManualClock());
   const flow = new Flow(false, false);
   const request = {
@@ -52,7 +52,7 @@ test("a short budget expires in a lane that sees only cleanup", () => {
 
 test("bursts with idle time between them are not a steady state", () => {
   const steady = new SteadyState();
-  const estimator = Object.assign(new Estimator(), { intervalMs: 30_000, latencyMs: 100 });
+  const estimator = Object.assign(new Estimator(() => 0), { intervalMs: 30_000, latencyMs: 100 });
   for (let burst = 0; burst < 3; burst++) steady.observe(estimator, 1_000, 1_000);
   assert.equal(steady.matches(1_000, 100), false);
 });

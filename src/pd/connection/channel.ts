@@ -54,6 +54,8 @@ export interface LastResponse {
 
 /** Sends single requests to a given PD member, without retries or routing. */
 export class PdChannel {
+  /** The latency of the fastest successful call so far. */
+  lowestLatencyMs: number | undefined;
   readonly #options: PdConnectionConfig;
   readonly #controlTransports = new Map<string, ConnectTransport>();
 
@@ -182,6 +184,7 @@ export class PdChannel {
       return response;
     } finally {
       const durationMs = clock.now() - startedAt;
+      if (!isError) this.lowestLatencyMs = Math.min(this.lowestLatencyMs ?? durationMs, durationMs);
       observe({ type: "rpc", method, address, peer: "pd", durationMs, isError });
     }
   }

@@ -5,10 +5,9 @@
 import { INTERVALS_PER_ROUND_TRIP, MEMORY_BUDGETS, NOISE } from "./thresholds.ts";
 
 export class Arrivals {
-  /** Moving means per millisecond. */
+  /** A moving mean per millisecond. */
   #calls = 0;
-  #requests = 0;
-  /** The part of their period that follows the first request. They are too low by this factor. */
+  /** The part of its period that follows the first request. It is too low by this factor. */
   #coverage = 0;
   #periodMs = 1;
   #decayedAt = Infinity;
@@ -16,9 +15,16 @@ export class Arrivals {
   #servedCallRate = 0;
   /** The highest recent call rate that the store has sustained. */
   #sustainedCallRate = 0;
+  /** A leaky bucket of the calls above that rate. */
+  #excess = 0;
 
   get callRate(): number {
-    return this.#corrected(this.#calls);
+    return this.#calls / Math.max(this.#coverage, MIN_COVERAGE);
+  }
+
+  /** Whether more calls arrive than the store has sustained, and than chance explains. */
+  get isSurge(): boolean {
+    return this.#excess >= this.#toleratedExcess;
   }
 
   /** @param periodMs the time that a call has for all of its round trips */
@@ -27,9 +33,9 @@ export class Arrivals {
     // The requests of one millisecond share a `Math.exp()`.
     if (now - this.#decayedAt >= 1) this.#decay(now);
     this.#periodMs = Math.max(1, periodMs);
-    const rate = 1 / this.#periodMs;
-    this.#requests += rate;
-    if (isNewCall) this.#calls += rate;
+    if (!isNewCall) return;
+    this.#calls += 1 / this.#periodMs;
+    this.#excess++;
   }
 
   /** Records an interval, with the `callRate` at which its last request was sent. */
@@ -42,36 +48,29 @@ export class Arrivals {
   onSustained(intervalMs: number): void {
     const periods = Math.min(intervalMs / this.#periodMs, 1 / INTERVALS_PER_ROUND_TRIP);
     const remembered = this.#sustainedCallRate * Math.exp(-periods / MEMORY_BUDGETS);
-    this.#sustainedCallRate = Math.max(remembered, this.#servedCallRate);
+    // The first requests of an overload find no queue either, so a rate counts in full only after a while.
+    const provenRate = remembered +
+      this.#servedCallRate * intervalMs / Math.min(this.#periodMs / 2, PROOF_MS);
+    this.#sustainedCallRate = Math.max(remembered, Math.min(this.#servedCallRate, provenRate));
+    if (this.callRate <= this.#sustainedCallRate * NOISE) this.#excess = 0;
   }
 
-  /**
-   * Returns the most requests that arrive by chance within a budget. Returns 0 during a surge, and if the store is
-   * slower than chance explains: a light client can measure no higher rate than that of its own requests.
-   */
-  usualLoad(storeRate: number, budgetMs: number): number {
-    const isSurge = this.callRate > this.#sustainedCallRate * NOISE;
-    const load = this.#corrected(this.#requests) * budgetMs;
-    return isSurge || load > randomPeak(storeRate * budgetMs) ? 0 : randomPeak(load);
-  }
-
-  #corrected(mean: number): number {
-    return mean / Math.max(this.#coverage, MIN_COVERAGE);
+  /** The standard deviation of a Poisson count is its square root. */
+  get #toleratedExcess(): number {
+    const calls = this.#sustainedCallRate * this.#periodMs;
+    return Math.max(calls * (NOISE - 1), PEAK_DEVIATIONS * Math.sqrt(calls));
   }
 
   #decay(now: number): void {
-    const decay = Math.exp(Math.min(0, this.#decayedAt - now) / this.#periodMs);
+    const elapsedMs = Math.max(0, now - this.#decayedAt);
+    const decay = Math.exp(-elapsedMs / this.#periodMs);
     this.#decayedAt = now;
     this.#calls *= decay;
-    this.#requests *= decay;
     this.#coverage = 1 - (1 - this.#coverage) * decay;
+    this.#excess = Math.max(0, this.#excess - this.#sustainedCallRate * NOISE * elapsedMs);
   }
 }
 
-/** The standard deviation of a Poisson count is its square root. */
-function randomPeak(mean: number): number {
-  return mean + PEAK_DEVIATIONS * Math.sqrt(mean);
-}
-
 const PEAK_DEVIATIONS = 2;
+const PROOF_MS = 1_000;
 const MIN_COVERAGE = 1 / 3;

@@ -15,12 +15,11 @@ export interface Measurement {
 /** See `Estimator`. */
 export interface StoreHistory {
   readonly usualRate: number;
-  readonly hasSettled: boolean;
-  readonly settledBaseMs: number;
+  readonly floorMs: number;
 }
 
 export class BaseLatency {
-  /** Never above twice the latest latency. */
+  /** Never above the latest latency. */
   ms: number = Infinity;
   /** The lowest latency since `mark()`. */
   #lowestMs = Infinity;
@@ -34,11 +33,11 @@ export class BaseLatency {
    */
   observe(
     { latencyMs, load, pauseMs }: Measurement,
-    { usualRate, hasSettled, settledBaseMs }: StoreHistory,
+    { usualRate, floorMs }: StoreHistory,
     mayRise: boolean,
   ): void {
     const level = this.#level;
-    const distanceMs = hasSettled ? Math.min(settledBaseMs, this.ms) : 0;
+    const distanceMs = Math.min(floorMs, this.ms);
     const isStep = pauseMs > (latencyMs - distanceMs) * STEP_PAUSE;
     // The requests that were on the link before a step are part of the load, but not of any queue.
     const linkMs = isStep && latencyMs > level.latencyMs * HEADROOM ? distanceMs : 0;
@@ -54,9 +53,7 @@ export class BaseLatency {
     }
     level.load = Math.min(level.load, load);
     if (mayRise && load > 2 * (level.load + 1)) this.ms = level.latencyMs;
-    // At the lowest of a noisy latency, the base would leave the usual one unexplained.
-    if (!hasSettled || latencyMs <= this.ms / 2) this.ms = Math.min(this.ms, latencyMs);
-    else this.ms -= Math.max(0, this.ms - latencyMs) * FALL_GAIN;
+    this.ms = Math.min(this.ms, latencyMs);
     this.#lowestMs = Math.min(this.#lowestMs, latencyMs);
     this.#previousRate = load / latencyMs;
   }
@@ -72,5 +69,4 @@ export class BaseLatency {
 }
 
 const STEP_PAUSE = 0.4;
-const FALL_GAIN = 1 / 5;
 const FLAT = 1.08;

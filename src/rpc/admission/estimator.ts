@@ -11,6 +11,8 @@ import { INTERVALS_PER_ROUND_TRIP } from "./thresholds.ts";
 /** The estimates are updated once per interval. Each flow counts in proportion to its recent requests in flight. */
 export class Estimator {
   readonly arrivals: Arrivals = new Arrivals();
+  /** See `LaneDeps`. */
+  readonly distanceMs: () => number;
   inFlight = 0;
   /** The means of the requests that were last served; see `Sample`. */
   latencyMs = 0;
@@ -39,9 +41,18 @@ export class Estimator {
   /** The responses per millisecond of the latest intervals, oldest first. */
   readonly #rates: number[] = Array(INTERVALS_PER_ROUND_TRIP).fill(0);
 
+  constructor(distanceMs: () => number) {
+    this.distanceMs = distanceMs;
+  }
+
   /** Until then, the base may be the queue of an overload that this client has joined. */
   get hasSettled(): boolean {
     return this.settledBaseMs < Infinity;
+  }
+
+  /** The latency that is known not to be a queue. */
+  get floorMs(): number {
+    return Math.min(this.hasSettled ? this.settledBaseMs : this.distanceMs(), this.baseMs);
   }
 
   /** The higher estimate, because a client that is unsure admits. */

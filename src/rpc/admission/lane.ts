@@ -20,6 +20,8 @@ import { TransactionProfile } from "./transaction_profile.ts";
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
+  /** The client's round trip to the cluster, without the queue of any store. It is 0 if unknown. */
+  readonly distanceMs: () => number;
   /** Called when a transaction sends its first request. */
   readonly onTransaction: () => void;
   /** How many `client.transaction()` calls have succeeded, on any store. */
@@ -116,7 +118,7 @@ class WaitingRequest extends Waiter implements Attempt {
 
 export class Lane implements Outlet<WaitingRequest> {
   readonly labels: Pick<EventOf<"admission">, "address" | "lane">;
-  readonly estimator: Estimator = new Estimator();
+  readonly estimator: Estimator;
   readonly window: Window;
   readonly lateness: Lateness;
   readonly queue: AdmissionQueue<WaitingRequest>;
@@ -133,6 +135,7 @@ export class Lane implements Outlet<WaitingRequest> {
   constructor(labels: Lane["labels"], deps: LaneDeps) {
     this.labels = labels;
     this.#deps = deps;
+    this.estimator = new Estimator(deps.distanceMs);
     this.window = new Window(this.estimator, deps.clock);
     this.lateness = new Lateness(this.estimator, this.window, this.#transactions);
     this.queue = new AdmissionQueue<WaitingRequest>(this, deps);

@@ -18,108 +18,136 @@ export class Limit {
   readonly #estimator: Estimator;
   readonly #budget: Budget;
   readonly #variation: Variation;
-  readonly #firstBaseMs: number;
+  /** The latency that this limit does not try to remove: the estimator's floor, or an adopted latency. */
+  #baseMs: number;
+  #isDraining = false;
   #highestMs = 0;
-  /** When the latency last fell or was near the target, and the rate before the window began to shrink. */
-  readonly #mark = { at: 0, latencyMs: 0, rate: 0 };
-  /** Set while the target ignores the base: since when, and the base at that time. */
-  #retest: { readonly at: number; readonly baseMs: number } | undefined;
-  #hasRetested = false;
-  #retestBudgets = RETEST_BUDGETS;
+  /** When the latency last met the target, and the rate at that time. */
+  readonly #met = { at: 0, rate: 0 };
+  /** Since when the latency has stayed the same. */
+  readonly #level = { at: 0, latencyMs: 0 };
 
   constructor(estimator: Estimator, budget: Budget, variation: Variation, now: number) {
     this.#estimator = estimator;
     this.#budget = budget;
     this.#variation = variation;
     this.rate = estimator.rate;
-    this.#firstBaseMs = estimator.baseMs;
-    this.#setMark(now);
+    this.#baseMs = estimator.floorMs;
+    this.#restart(now);
   }
 
   /** The square root favors small windows, so that the shares of equal clients converge. */
   get size(): number {
-    // To a client that has joined an overload, a retest of the others also looks like a varying latency.
-    const peakRate = this.#retest === undefined || this.#estimator.hasSettled ? this.#variation.peakRate : 0;
-    // The window keeps the store busy in the troughs of a varying latency, unless a peak would then miss the budget.
-    const varyingSize = Math.min(
-      peakRate * this.#shortTargetMs,
-      this.rate * this.#budget.ms * VARYING_TARGET,
-    );
-    const size = Math.max(this.rate * this.#targetMs, varyingSize);
+    const size = this.#isDraining
+      ? this.rate * (this.#baseMs + (this.#targetMs - this.#baseMs) * DRAINED_QUEUE)
+      : Math.max(this.rate * this.#targetMs, this.#growingSize, this.#varyingSize);
     return size + Math.sqrt(size);
   }
 
   onInterval(now: number): void {
-    const { latencyMs, baseMs, load, rate, sentAt, intervalMs } = this.#estimator;
-    const mark = this.#mark;
+    const { latencyMs, rate, intervalMs } = this.#estimator;
     this.#highestMs = Math.max(this.#highestMs, latencyMs);
     this.isEffective ||= latencyMs < this.#highestMs * FALL_RATIO;
-    const decay = Math.exp(-intervalMs / Math.min(this.#budget.ms / 2, latencyMs));
+    const decay = Math.exp(-intervalMs / this.#budget.ms);
     this.rate = Math.max(rate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
-    const retest = this.#retest;
-    const isOverdue = retest !== undefined && now - retest.at > this.#budget.ms * RETEST_BUDGETS;
-    // A base that does not fall may be the distance. Any target below it would then keep the window small.
-    const isUnreachable = retest !== undefined && baseMs > this.#targetMs &&
-      (isOverdue || baseMs * NOISE > this.#firstBaseMs);
-    const hasYielded = rate < mark.rate / 2 || (retest !== undefined && load <= LEAST_LOAD) ||
-      (isUnreachable && (isOverdue || this.size > load));
-    if (!isUnreachable && latencyMs < this.#targetMs * HEADROOM) this.#setMark(now);
-    else if (latencyMs * NOISE < mark.latencyMs) this.#setMark(now, mark.rate);
-    else if (hasYielded && sentAt > mark.at + DRAIN_ROUND_TRIPS * latencyMs) {
-      // Sending less has only cost throughput, so this latency is not the client's own queue.
+    this.#baseMs = Math.min(this.#baseMs, latencyMs);
+    if (latencyMs < this.#targetMs * NOISE) this.#restart(now);
+    else if (this.#isChanging(now)) this.#startLevel(now);
+    else if (this.#hasYieldedInVain) {
       this.#estimator.adoptBase();
-      // A distant client needs more than one period to regain its rate.
-      const isDistance = retest !== undefined && baseMs * NOISE > retest.baseMs &&
-        latencyMs < Math.min(retest.baseMs * NOISE, MAX_TARGET_MS);
-      this.#retestBudgets = RETEST_BUDGETS * (isDistance ? RETEST_BUDGETS : 1);
-      this.endRetest();
-      this.rate = Math.max(this.rate, mark.rate);
-      this.#setMark(now);
+      this.#baseMs = latencyMs;
+      this.#restart(now);
     }
   }
 
   /**
-   * Ignores the base until it is adopted again, if calls fail with it. Clients that take each other's queue for their
-   * base can find that out only by yielding together. The periods are therefore aligned to the wall clock, and are
-   * powers of two, so that different ones coincide.
+   * Tests whether a latency above the floor's target is a queue, if calls fail with it. Clients that share a queue can
+   * find that out only by yielding together. The periods are therefore aligned to the wall clock, and are powers of
+   * two, so that different ones coincide.
    */
-  retestIfDue(isShedding: boolean, now: number, wallNow: number): void {
-    if (this.#targetMs === this.#shortTargetMs) return;
-    const { latencyMs, baseMs, intervalMs } = this.#estimator;
-    const periodMs = 2 ** Math.ceil(Math.log2(this.#budget.ms * this.#retestBudgets));
-    const isDue = isShedding && (!this.#hasRetested || wallNow % periodMs < intervalMs);
-    if (!isDue && latencyMs <= this.#budget.ms * NOISE) return;
-    this.#retest = { at: now, baseMs };
-    this.#hasRetested = true;
-    this.#setMark(now);
-  }
-
-  endRetest(): void {
-    this.#retest = undefined;
+  drainIfDue(isShedding: boolean, now: number, wallNow: number): void {
+    const { latencyMs, floorMs, intervalMs } = this.#estimator;
+    const { ms: budgetMs } = this.#budget;
+    const hasAdopted = this.#baseMs > floorMs;
+    if (!hasAdopted && now - this.#met.at <= budgetMs) return;
+    const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * PATIENCE_BUDGETS));
+    const isDue = isShedding && wallNow % periodMs < intervalMs;
+    if (!isDue && !(hasAdopted && latencyMs > budgetMs * NOISE)) return;
+    this.#baseMs = floorMs;
+    this.#restart(now);
+    this.#isDraining = true;
   }
 
   /** The latency at which the window aims. */
   get #targetMs(): number {
-    const baseMs = this.#retest !== undefined ? 0 : this.#estimator.baseMs;
-    const halfwayMs = baseMs < this.#budget.ms ? (baseMs + this.#budget.ms) / 2 : Infinity;
-    return Math.max(this.#shortTargetMs, Math.min(baseMs * HEADROOM, halfwayMs));
+    const { ms: budgetMs } = this.#budget;
+    const baseMs = this.#baseMs;
+    // Unlike their bases, the distance gives the clients of a store the same queue to aim at.
+    const nearMs = Math.min(this.#estimator.distanceMs(), baseMs) + targetQueueMs(budgetMs);
+    const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
+    return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }
 
-  /** The target of a nearby store. */
-  get #shortTargetMs(): number {
-    return Math.min(this.#budget.ms * TARGET, MAX_TARGET_MS);
+  /** The square roots of many small windows can double the queue. */
+  get #isNearTarget(): boolean {
+    return this.#estimator.latencyMs < 2 * this.#targetMs;
   }
 
-  #setMark(now: number, rate: number = this.rate): void {
-    this.#mark.at = now;
-    this.#mark.latencyMs = this.#estimator.latencyMs;
-    this.#mark.rate = rate;
+  /** Without a queue, the window doubles in each round trip, however little of the budget the base leaves. */
+  get #growingSize(): number {
+    const { latencyMs, load } = this.#estimator;
+    return latencyMs < this.#baseMs * NOISE ? 2 * load : 0;
+  }
+
+  /** Keeps the window from shrinking in the peaks of a varying latency, unless they would then miss the budget. */
+  get #varyingSize(): number {
+    // On TiKV, the latency of a shared queue also varies, and the peak rate would preserve unequal shares.
+    if (this.#isNearTarget) return 0;
+    const { ms: budgetMs } = this.#budget;
+    return Math.min(
+      this.#variation.peakRate * targetQueueMs(budgetMs),
+      this.rate * budgetMs * VARYING_TARGET,
+    );
+  }
+
+  /** Whether a queue is draining, or a client that has joined is filling it and will soon yield too. */
+  #isChanging(now: number): boolean {
+    const { latencyMs } = this.#estimator;
+    const isPatient = now - this.#met.at <= this.#budget.ms * PATIENCE_BUDGETS;
+    return latencyMs * NOISE < this.#level.latencyMs ||
+      (isPatient && latencyMs > this.#level.latencyMs * HEADROOM);
+  }
+
+  /** Whether sending less has only cost throughput, so that the latency is not the client's own queue. */
+  get #hasYieldedInVain(): boolean {
+    const { latencyMs, rate, sentAt } = this.#estimator;
+    if (sentAt <= this.#level.at + DRAIN_ROUND_TRIPS * latencyMs) return false;
+    // Clients that share a store also lose rate to each other. Only a drain tells that from another cause.
+    const mayBeShared = this.isEffective && this.#isNearTarget;
+    return this.#isDraining || (rate < this.#met.rate / 2 && !mayBeShared);
+  }
+
+  #restart(now: number): void {
+    this.#isDraining = false;
+    this.#met.at = now;
+    this.#met.rate = this.rate;
+    this.#startLevel(now);
+  }
+
+  #startLevel(now: number): void {
+    this.#level.at = now;
+    this.#level.latencyMs = this.#estimator.latencyMs;
     this.#estimator.markBase();
   }
 }
 
+/** The queue that a limited window keeps in a nearby store. */
+function targetQueueMs(budgetMs: number): number {
+  return Math.min(budgetMs * TARGET, MAX_TARGET_MS);
+}
+
 const TARGET = 0.22;
+const DRAINED_QUEUE = 0.4;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
-const LEAST_LOAD = 3;
-const RETEST_BUDGETS = 4;
+const PATIENCE_BUDGETS = 4;

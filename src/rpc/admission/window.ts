@@ -9,12 +9,12 @@ import type { Sample } from "./flow.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { HEADROOM, isQueued, NEGLIGIBLE } from "./thresholds.ts";
+import { HEADROOM, isQueued, NEGLIGIBLE, NOISE } from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
- * - `open`: there is no sign of a queue. Only a sudden burst waits, and briefly.
- * - `queued`: the store has a queue. It may grow, but stays below the budget.
+ * - `open`: the load is usual, or there is no sign of a queue. Only a sudden burst waits, and briefly.
+ * - `queued`: a surge has built up a queue in the store. It may grow, but stays below the budget.
  * - `limited`: the demand does not fit into the budget. The store's queue is kept near the target.
  * - `silent`: requests time out and none is served. Only probes are sent, and the requests that it spares.
  */
@@ -43,13 +43,13 @@ export class Window {
   readonly #steady = new SteadyState();
   readonly #variation = new Variation();
   #hasQueue = false;
+  /** When the store last had no queue, or a steady one, and whether it has since filled most of the budget. */
+  #keptUpAt = 0;
+  #isFallingBehind = false;
   #limit: Limit | undefined;
   /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
   #excessAt = -Infinity;
   #queueAt = -Infinity;
-  #timedOutAt = -Infinity;
-  /** Whether a request has recently timed out or been rejected, as of the last interval. */
-  #hasFailures = false;
   #openedAt = 0;
   #openIntervals = 0;
   /** When the state was last confirmed, and when and where a request was last sent. */
@@ -64,7 +64,7 @@ export class Window {
 
   get state(): WindowState {
     if (this.#silence.flow !== undefined) return "silent";
-    return this.#limit !== undefined ? "limited" : this.#hasQueue ? "queued" : "open";
+    return this.#limit !== undefined ? "limited" : this.#hasQueue && !this.#isUsual ? "queued" : "open";
   }
 
   /**
@@ -82,6 +82,7 @@ export class Window {
     }
     if (inFlight < this.size) return -Infinity;
     if (state !== "open") return Infinity;
+    if (this.#isUsual) return -Infinity;
     // A burst waits for the first responses, which costs a round trip. The longer that is, the more is risked.
     // Once it has waited for one, the responses decide.
     const burstSize = waitingSince < respondedAt
@@ -130,6 +131,8 @@ export class Window {
 
   /** Records that a request has left the client's queue, whether or not it was sent. */
   onWaited(now: number): void {
+    // A limit for which no response has shown a queue must not be kept in place by the waiting that it causes.
+    if (this.state === "limited" && !this.#hasQueue && this.#limit?.isEffective === false) return;
     this.#confirmedAt = now;
   }
 
@@ -155,12 +158,12 @@ export class Window {
 
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
-    this.#timedOutAt = now;
     this.#steady.interrupt();
     if (!this.#silence.onTimeout(sample, now)) return;
     this.#confirmedAt = now;
-    // A base that has never settled and is too long for a distance is the queue of other clients.
-    const hasJoinedQueue = !this.#estimator.hasSettled && this.#estimator.baseMs > MAX_TARGET_MS;
+    const { latencyMs, floorMs, hasSettled } = this.#estimator;
+    // A long latency that the distance does not explain, and that has never settled, is the queue of other clients.
+    const hasJoinedQueue = !hasSettled && latencyMs > floorMs + MAX_TARGET_MS;
     // A store that had a queue, or that goes silent whenever it gets the load, is overloaded and not frozen.
     if (!this.#hasQueue && !hasJoinedQueue && !this.#silence.isRelapse) return;
     this.size = Math.max(1, this.#startLimit(now).size);
@@ -171,8 +174,6 @@ export class Window {
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
     const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
-    const memoryMs = this.budget.ms * backlog.roundTrips * TIMEOUT_MEMORY;
-    this.#hasFailures = backlog.isShedding || now - this.#timedOutAt < memoryMs;
     this.#variation.observe(this.#estimator, this.budget.ms, now);
     this.#limit?.onInterval(now);
     const { isLivelocked } = backlog;
@@ -185,35 +186,35 @@ export class Window {
     if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
     else this.#steady.observe(this.#estimator, backlog.pending, periodMs);
     this.#hasQueue = isQueued(latencyMs, baseMs, this.budget.ms);
+    const isSteady = this.#steady.matches(backlog.pending, latencyMs);
+    if (!this.#hasQueue || isSteady) this.#keptUpAt = now;
+    this.#isFallingBehind = isLivelocked ||
+      (latencyMs * NOISE > this.budget.ms && now - this.#keptUpAt > this.budget.ms * BEHIND_BUDGETS);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
-    if (this.#isExcessive(backlog)) this.#excessAt = now;
+    if (!isSteady && this.#isExcessive(backlog)) this.#excessAt = now;
     this.#openIntervals = state === "open" && !this.#hasQueue ? this.#openIntervals + 1 : 0;
     if (this.#openIntervals >= SETTLED_INTERVALS) {
       this.#estimator.settledBaseMs = Math.min(settledBaseMs, baseMs);
     }
     if (this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
-      const isSettled = baseMs < settledBaseMs * HEADROOM && settledBaseMs < baseMs * HEADROOM;
-      if (isSettled && !isLivelocked) limit.endRetest();
-      else if (this.#hasQueue || limit.isEffective || isLivelocked) {
-        limit.retestIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
-      }
+      limit.drainIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
       this.size = limit.size;
       return;
     }
     this.#endLimit();
-    const keepsUp = this.state === "open" || this.#steady.matches(backlog.pending, latencyMs);
-    if (keepsUp && !this.#hasFailures) this.#estimator.arrivals.onSustained(this.#estimator.intervalMs);
+    // A burst that waits in the client has not reached the store.
+    const keepsUp = isSteady || (!this.#hasQueue && backlog.pending <= this.#estimator.inFlight);
+    if (keepsUp && !backlog.isShedding) this.#estimator.arrivals.onSustained(this.#estimator.intervalMs);
     if (state !== "open") this.#openedAt = now;
     if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
-    this.size = Math.max(grown, usualRate * this.#allowedMs, this.#harmlessLoad);
+    this.size = Math.max(grown, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
-  #isExcessive({ demand, pending, isShedding }: Backlog): boolean {
-    if (this.#steady.matches(pending, this.#estimator.latencyMs)) return false;
+  #isExcessive({ demand, isShedding }: Backlog): boolean {
     const total = this.#estimator.inFlight + demand;
     if (this.#limit?.isEffective !== true) return total > this.#capacity;
     return (isShedding && demand >= 1) || total > this.#capacity * EXIT_RATIO;
@@ -222,7 +223,7 @@ export class Window {
   #needsLimit({ isShedding }: Backlog, now: number): boolean {
     const { latencyMs, sentAt } = this.#estimator;
     const isExcessive = this.#excessAt === now;
-    if (this.#limit === undefined) return isExcessive && this.#queueAt === now;
+    if (this.#limit === undefined) return isExcessive && this.#queueAt === now && !this.#isUsual;
     // TiKV's rate can triple for an interval. Lifting the limit then would send the whole backlog.
     const wasExcessive = now - this.#excessAt <= this.budget.ms;
     if (this.#limit.isEffective) return wasExcessive;
@@ -248,11 +249,9 @@ export class Window {
     return this.#estimator.inFlight - (attempt.flow === flow ? 0 : flow.inFlight) < this.size;
   }
 
-  /** The requests that are no overload, whatever their latency. */
-  get #harmlessLoad(): number {
-    const { arrivals, drainRate } = this.#estimator;
-    const rate = Math.max(drainRate, this.#variation.peakRate);
-    return Math.max(MIN_OVERLOAD_REQUESTS, this.#hasFailures ? 0 : arrivals.usualLoad(rate, this.budget.ms));
+  /** A load that the store has sustained is not held back, because a rise in latency then has another cause. */
+  get #isUsual(): boolean {
+    return !this.#isFallingBehind && !this.#estimator.arrivals.isSurge;
   }
 
   /** The requests that the store can serve within the budget. */
@@ -264,7 +263,7 @@ export class Window {
       ? latencyMs * (budgetMs - baseMs) / Math.max(0, latencyMs - baseMs)
       : 0;
     const ms = Math.min(Math.max(scaledMs, budgetMs), budgetMs * HEADROOM);
-    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, this.#harmlessLoad);
+    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, MIN_OVERLOAD_REQUESTS);
   }
 
   /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
@@ -281,7 +280,7 @@ const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
-const TIMEOUT_MEMORY = 2;
+const BEHIND_BUDGETS = 2;
 const EXIT_RATIO = 0.55;
 const SETTLED_INTERVALS = 10;
 const OTHER_REGION_PROBE_DELAY = 0.75;

@@ -107,32 +107,34 @@ test("a store 50 ms away keeps its goodput under overload", SLOW, async () => {
   }, { ...SMALL_STORE, ...withRoundTrip(50) });
 });
 
-test(
-  "clients that join an overloaded store one by one get a share and keep its queue short",
-  SLOW,
-  async () => {
-    await withVirtualCluster(async (fixture) => {
-      // `open()` runs the clock, which would start a sleeping client early.
-      const clients = await times(8, () => fixture.open({ timeoutMs: 2_000 }));
-      const loads = await times(8, async (number) => {
-        await fixture.sleep(number * 3_000);
-        const client = clients[number] ?? fixture.client;
-        const seconds = 40 - number * 3;
-        const records = await offerLoad(
-          fixture,
-          [[250, seconds]],
-          (index) => client.raw.put(`${number}/${index}`, ""),
-        );
-        return records.filter(({ outcome, endedAt }) =>
-          outcome === "ok" && Math.abs(endedAt / 1_000 - seconds + 5) < 5
-        );
-      });
-      const shares = loads.map(({ length }) => length / 10 / 25);
-      assert.ok(Math.min(...shares) >= 1 / 4, `${shares}`);
-      assert.ok(percentileMs(loads.flat(), 0.5) < 600, `${percentileMs(loads.flat(), 0.5)}`);
-    }, SMALL_STORE);
-  },
-);
+for (const gapMs of [2_900, 3_000, 3_100]) {
+  test(
+    `clients that join an overloaded store every ${gapMs} ms get a share and keep its queue short`,
+    SLOW,
+    async () => {
+      await withVirtualCluster(async (fixture) => {
+        // `open()` runs the clock, which would start a sleeping client early.
+        const clients = await times(8, () => fixture.open({ timeoutMs: 2_000 }));
+        const loads = await times(8, async (number) => {
+          await fixture.sleep(number * gapMs);
+          const client = clients[number] ?? fixture.client;
+          const seconds = 40 - number * gapMs / 1_000;
+          const records = await offerLoad(
+            fixture,
+            [[250, seconds]],
+            (index) => client.raw.put(`${number}/${index}`, ""),
+          );
+          return records.filter(({ outcome, endedAt }) =>
+            outcome === "ok" && Math.abs(endedAt / 1_000 - seconds + 5) < 5
+          );
+        });
+        const shares = loads.map(({ length }) => length / 10 / 25);
+        assert.ok(Math.min(...shares) >= 1 / 4, `${shares}`);
+        assert.ok(percentileMs(loads.flat(), 0.5) < 600, `${percentileMs(loads.flat(), 0.5)}`);
+      }, SMALL_STORE);
+    },
+  );
+}
 
 for (const fault of ["frozen", "ten times slower"]) {
   test(`a store that is ${fault} does not slow the calls to the other two`, SLOW, async () => {

@@ -65,13 +65,17 @@ test("a store on which every write times out recovers although the reads stay fa
 /**
  * Gives reads and prewrites a queue each, in which one request in ten overtakes many others, as on a saturated TiKV.
  */
-function serveOutOfOrder({ cluster, clock }: VirtualCluster, random: SeededRandom): void {
+function serveOutOfOrder(
+  { cluster, clock }: VirtualCluster,
+  random: SeededRandom,
+  writesPerSecond = (): number => WRITES_PER_SECOND,
+): void {
   for (const [method, speed] of [["KvGet", 3], ["KvPrewrite", 1]] as const) {
     let freeAt = 0;
     cluster.faults.add({ method }, {
       type: "delay",
       get ms(): number {
-        freeAt = Math.max(freeAt, clock.now()) + 1_000 / (WRITES_PER_SECOND * speed);
+        freeAt = Math.max(freeAt, clock.now()) + 1_000 / (writesPerSecond() * speed);
         return (freeAt - clock.now()) * (random.next() < 0.1 ? random.next() : 0.9 + 0.3 * random.next());
       },
     });
@@ -102,6 +106,23 @@ for (const load of [1.5, 2, 4]) {
     }
   });
 }
+
+// Some calls still overtake the queue and succeed, so the store never goes silent.
+test("a usual load is limited when a store that serves out of order slows down", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 2_000 });
+    const slowAt = fixture.clock.now() + 4_000;
+    const rate = (): number => WRITES_PER_SECOND * (fixture.clock.now() < slowAt ? 5 : 1);
+    serveOutOfOrder(fixture, new SeededRandom(1), rate);
+    const records = await offerLoad(
+      fixture,
+      [[1.5 * WRITES_PER_SECOND, 16]],
+      (index) => update(client, index),
+    );
+    assert.ok(goodput(records, 10, 16) >= 0.8 * WRITES_PER_SECOND, `${goodput(records, 10, 16)}`);
+    assert.ok((countOutcomes(records)["undetermined"] ?? 0) < records.length / 100);
+  }, { stores: 1 });
+});
 
 for (const roundTripMs of [100, 125]) {
   test(`a steady load does not wait when the round trip steps to ${roundTripMs} ms`, SLOW, async () => {
