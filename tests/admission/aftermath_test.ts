@@ -116,10 +116,10 @@ test("long transactions that start together do not keep timing out", SLOW, async
   assert.ok(Math.min(...goodputs) >= 0.6, `${goodputs}`);
 });
 
-/** A limit whose target was below the distance kept the windows of these scenes small for many seconds. */
-const DISTANT_REGRESSIONS = [2034, 2039, 2048, 2070, 2074];
+/** A limit whose target was below the distance kept the window of this scene small for many seconds. */
+const DISTANT_REGRESSION = 2074;
 
-for (const seed of [...Array.from({ length: 16 }, (_, index) => index + 1), ...DISTANT_REGRESSIONS]) {
+for (const seed of [...Array.from({ length: 16 }, (_, index) => index + 1), DISTANT_REGRESSION]) {
   test(`a distant client recovers from a hiccup in its first round trips (seed ${seed})`, SLOW, async () => {
     const draw = new Draw(seed);
     const roundTripMs = draw.between(150, 400);

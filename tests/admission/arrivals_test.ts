@@ -31,6 +31,16 @@ test("a burst after a pause is a surge long before it amounts to the calls of a 
   assert.equal(arrivals.isSurge, true);
 });
 
+test("a surge is detected in a lane whose first request was a retry", () => {
+  const arrivals = new Arrivals();
+  arrivals.onRequest(false, 1_000, 0);
+  arrivals.onInterval(arrivals.callRate, 1);
+  // The first interval has no start.
+  arrivals.onSustained(Infinity);
+  for (let call = 0; call < 200; call++) arrivals.onRequest(true, 1_000, 10);
+  assert.equal(arrivals.isSurge, true);
+});
+
 test("a transaction is a new call at each store that it reaches", () => {
   const clock = new ManualClock();
   const calls = new CallLimit({ clock, maxPendingCalls: 10, onRejected: assert.fail });

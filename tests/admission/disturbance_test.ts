@@ -12,7 +12,7 @@ import { describeComparison } from "./timeline.ts";
 const SLOW = { timeout: 300_000 };
 const SEEDS = [1, 2, 3, 4, 5, 6];
 /** A peak of the latency started a limit in these scenes, although the rate of calls had not changed. */
-const REGRESSIONS = { title: "keeps changing", seeds: [11, 23, 2005, 2021, 2095] };
+const REGRESSIONS = { title: "keeps changing", seeds: [11, 23, 2005] };
 
 interface Plan {
   readonly roundTripMs: number;

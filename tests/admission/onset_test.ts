@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Clients with different loads and timeouts start their limits at different times. The first to yield still waits
-// behind the queue of the others.
+// The start of an overload. Clients with different loads and timeouts start their limits at different times, and the
+// first to yield still waits behind the queue of the others.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -34,3 +34,27 @@ test("the first client to yield does not send writes that would time out", { tim
   const undetermined = outcomes.filter((outcome) => outcome === "undetermined").length;
   assert.ok(undetermined < outcomes.length / 1_000, `${undetermined} of ${outcomes.length}`);
 });
+
+for (let seed = 1; seed <= 6; seed++) {
+  test(`writes stay determined when a store slows down under an unchanged load (seed ${seed})`, {
+    timeout: 300_000,
+  }, async () => {
+    const draw = new Draw(seed);
+    const timeoutMs = draw.log(800, 5_000);
+    const capacity = draw.log(200, 600) * 1_000 / timeoutMs;
+    const period = { from: 0, to: 7 * timeoutMs };
+    const slowdown = draw.log(2, 4);
+    const { calls } = await runScene({
+      ...{ seed, clients: [true], capacity, offered: 0.75, ...period, theme: "free" },
+      ...{ roundTripMs: draw.log(0.5, 20), jitter: 0.1, variability: 0, hasRandomArrivals: seed % 2 === 0 },
+      stores: [{ serviceMs: 4_000 / capacity, concurrency: 4 }],
+      loads: [{
+        ...{ role: "main", client: 0, ...period, workload: "raw put", valueBytes: 20, callbackMs: 0 },
+        ...{ timeoutMs, pace: { rate: 0.75 * capacity } },
+      }],
+      disturbance: { kind: "slow store", from: 3 * timeoutMs, to: period.to, slowdown, delayMs: 0 },
+    }, true);
+    assert.ok(calls.some(({ outcome }) => outcome === "overloaded"));
+    assert.equal(calls.filter(({ outcome }) => outcome === "undetermined").length, 0);
+  });
+}

@@ -49,8 +49,8 @@ export class Arrivals {
     const periods = Math.min(intervalMs / this.#periodMs, 1 / INTERVALS_PER_ROUND_TRIP);
     const remembered = this.#sustainedCallRate * Math.exp(-periods / MEMORY_BUDGETS);
     // The first requests of an overload find no queue either, so a rate counts in full only after a while.
-    const provenRate = remembered +
-      this.#servedCallRate * intervalMs / Math.min(this.#periodMs / 2, PROOF_MS);
+    const proof = Math.min(1, intervalMs / Math.min(this.#periodMs / 2, PROOF_MS));
+    const provenRate = remembered + this.#servedCallRate * proof;
     this.#sustainedCallRate = Math.max(remembered, Math.min(this.#servedCallRate, provenRate));
     if (this.callRate <= this.#sustainedCallRate * NOISE) this.#excess = 0;
   }

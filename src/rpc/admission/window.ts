@@ -6,10 +6,11 @@ import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
+import { Lag } from "./lag.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { HEADROOM, isQueued, NEGLIGIBLE, NOISE } from "./thresholds.ts";
+import { HEADROOM, isQueued, NEGLIGIBLE } from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
@@ -40,12 +41,11 @@ export class Window {
   readonly #estimator: Estimator;
   readonly #clock: Clock;
   readonly #silence = new Silence(this.budget);
+  readonly #lag = new Lag();
   readonly #steady = new SteadyState();
   readonly #variation = new Variation();
   #hasQueue = false;
-  /** When the store last had no queue, or a steady one, and whether it has since filled most of the budget. */
-  #keptUpAt = 0;
-  #isFallingBehind = false;
+  #isLivelocked = false;
   #limit: Limit | undefined;
   /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
   #excessAt = -Infinity;
@@ -176,7 +176,7 @@ export class Window {
     const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
     this.#variation.observe(this.#estimator, this.budget.ms, now);
     this.#limit?.onInterval(now);
-    const { isLivelocked } = backlog;
+    const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
     if (isLivelocked) {
       this.#queueAt = this.#excessAt = now;
       this.#steady.refute(latencyMs);
@@ -187,9 +187,7 @@ export class Window {
     else this.#steady.observe(this.#estimator, backlog.pending, periodMs);
     this.#hasQueue = isQueued(latencyMs, baseMs, this.budget.ms);
     const isSteady = this.#steady.matches(backlog.pending, latencyMs);
-    if (!this.#hasQueue || isSteady) this.#keptUpAt = now;
-    this.#isFallingBehind = isLivelocked ||
-      (latencyMs * NOISE > this.budget.ms && now - this.#keptUpAt > this.budget.ms * BEHIND_BUDGETS);
+    this.#lag.observe(this.#estimator, !this.#hasQueue || isSteady, this.budget.ms, now);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
     if (!isSteady && this.#isExcessive(backlog)) this.#excessAt = now;
@@ -251,7 +249,7 @@ export class Window {
 
   /** A load that the store has sustained is not held back, because a rise in latency then has another cause. */
   get #isUsual(): boolean {
-    return !this.#isFallingBehind && !this.#estimator.arrivals.isSurge;
+    return !this.#isLivelocked && !this.#lag.isFallingBehind && !this.#estimator.arrivals.isSurge;
   }
 
   /** The requests that the store can serve within the budget. */
@@ -280,7 +278,6 @@ const USUAL_RATE = 4;
 const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
-const BEHIND_BUDGETS = 2;
 const EXIT_RATIO = 0.55;
 const SETTLED_INTERVALS = 10;
 const OTHER_REGION_PROBE_DELAY = 0.75;

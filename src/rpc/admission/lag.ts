@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+// Detects a store that is falling behind a load that it used to sustain. See `docs/contributing/admission.md`.
+
+import type { Estimator } from "./estimator.ts";
+import { HEADROOM, NOISE } from "./thresholds.ts";
+
+export class Lag {
+  /** Stays set until the store keeps up again. */
+  #hasGrown = false;
+  #isNearBudget = false;
+  #keptUpAt = 0;
+  #growingIntervals = 0;
+  #latencyMs = 0;
+
+  get isFallingBehind(): boolean {
+    return this.#hasGrown || this.#isNearBudget;
+  }
+
+  /**
+   * Records an interval.
+   * @param keepsUp whether the store has no queue, or a steady one
+   */
+  observe(estimator: Estimator, keepsUp: boolean, budgetMs: number, now: number): void {
+    const { latencyMs } = estimator;
+    this.#growingIntervals = latencyMs > this.#latencyMs && isGrowing(estimator)
+      ? this.#growingIntervals + 1
+      : 0;
+    this.#latencyMs = latencyMs;
+    if (keepsUp) this.#keptUpAt = now;
+    this.#hasGrown = !keepsUp && (this.#hasGrown || this.#growingIntervals >= GROWING_INTERVALS);
+    // A store that serves out of order is too noisy to show a steady growth.
+    this.#isNearBudget = latencyMs * NOISE > budgetMs && now - this.#keptUpAt > budgetMs * BEHIND_BUDGETS;
+  }
+}
+
+/** Whether more requests arrive than are served. Only in a queue does the load explain their latency meanwhile. */
+function isGrowing({ inFlight, load, rate, usualRate }: Estimator): boolean {
+  return inFlight > load * NOISE + Math.sqrt(load) && rate < usualRate * HEADROOM &&
+    usualRate < rate * HEADROOM;
+}
+
+const GROWING_INTERVALS = 3;
+const BEHIND_BUDGETS = 2;
