@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The cluster of an overload benchmark.
 
+import { spawnSync } from "node:child_process";
 import { mkdtempSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
+import process from "node:process";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { tikvBinaries } from "../../tools/cluster/binaries.ts";
@@ -11,6 +13,8 @@ import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import type { DelayProxy } from "./delay_proxy.ts";
 import { PREFIX, REGIONS, SCAN_ROWS, VALUE } from "./job.ts";
+
+const CPUS = availableParallelism();
 
 export interface BenchCluster extends AsyncDisposable {
   readonly pd: string;
@@ -49,13 +53,25 @@ async function startServers({ stores, proxies }: BenchClusterOptions): Promise<B
     proxy.target = () => new LocalCluster(folder).stores[index]?.launch.address
   );
   const advertisedAddresses = proxies?.map(({ address }) => address);
+  pinTo(CPUS >> 1, CPUS - 1);
   const cluster = await LocalCluster.start(folder, {
     binaries,
     apiVersion: "v1",
     stores,
     advertisedAddresses,
-  });
+  }).finally(() => pinTo(0, (CPUS >> 1) - 1));
   return { pd: cluster.pdAddresses.join(), [Symbol.asyncDispose]: () => cluster.destroy() };
+}
+
+/**
+ * Restricts this process, and those that it starts later, to a range of CPUs. A client that shared its CPUs with the
+ * stores would lower their capacity with each call that it rejects.
+ */
+function pinTo(first: number, last: number): void {
+  if (
+    CPUS > 1 && spawnSync("taskset", ["-a", "-p", "-c", `${first}-${last}`, `${process.pid}`]).status === 0
+  ) return;
+  console.error("Cannot pin to CPUs with taskset, so the clients share theirs with the servers");
 }
 
 /** Creates the regions and their rows, and spreads the leaders over the stores. */
