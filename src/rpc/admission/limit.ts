@@ -93,10 +93,10 @@ export class Limit {
     return this.#estimator.latencyMs < 2 * this.#targetMs;
   }
 
-  /** Without a queue, the window doubles in each round trip, however little of the budget the base leaves. */
+  /** Without a queue, the window grows quickly, however little of the budget the base leaves. */
   get #growingSize(): number {
     const { latencyMs, load } = this.#estimator;
-    return latencyMs < this.#baseMs * NOISE ? 2 * load : 0;
+    return latencyMs < this.#baseMs * NOISE ? BASE_GROWTH * load : 0;
   }
 
   /** Keeps the window from shrinking in the peaks of a varying latency, unless they would then miss the budget. */
@@ -148,6 +148,7 @@ function targetQueueMs(budgetMs: number): number {
 
 const TARGET = 0.22;
 const DRAINED_QUEUE = 0.4;
+const BASE_GROWTH = 1.5;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
 const PATIENCE_BUDGETS = 4;
