@@ -15,7 +15,7 @@ import { Variation } from "./variation.ts";
 
 /**
  * - `open`: the load is usual, or there is no sign of a queue. Only a sudden burst waits, and briefly.
- * - `queued`: a surge has built up a queue in the store. It may grow, but stays below the budget.
+ * - `queued`: the load is not usual, and the store has a queue. It may grow, but stays below the budget.
  * - `limited`: the demand does not fit into the budget. The store's queue is kept near the target.
  * - `silent`: requests time out and none is served. Only probes are sent, and the requests that it spares.
  */
