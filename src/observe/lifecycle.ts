@@ -79,22 +79,37 @@ export interface OperationInit {
 
 export type SpanWrapper = <T>(work: () => Promise<T>) => Promise<T>;
 
+/**
+ * A call that usually ends with its first response. The lifecycle awaits that response itself: each promise in
+ * between would cost several percent of the call's CPU time.
+ */
+export interface Exchange<R, T> {
+  /** @param now the current time, if it is known */
+  send(operation: Operation, now: number | undefined): Promise<R>;
+  /** Returns the final response, or undefined if the call needs a `retry()`. */
+  accept(response: R): R | undefined;
+  retry(outcome: FirstOutcome<R>): Promise<R>;
+  /** Called after the call has ended. */
+  toResult(response: R): T;
+}
+
+export type FirstOutcome<R> = { readonly response: R } | { readonly error: unknown };
+
+type CallWork<R, T> = ((operation: Operation) => Promise<T>) | Exchange<R, T>;
+
 /** Runs a public call from its admission to its last event. */
-export function runOperation<T>(
+export function runOperation<T, R = never>(
   client: CallEnvironment,
   start: OperationInit,
-  work: (operation: Operation) => Promise<T>,
+  work: CallWork<R, T>,
 ): Promise<T> {
   // Not async, so that `start` does not outlive an `await`: V8 would pretenure the caller's literal.
   const call = new PublicCall(client, start);
   return call.admit() ?? call.run(work);
 }
 
-/**
- * One call. After `admit()`, `run()` takes it through the other steps. `raw.get()` takes them itself, in the async
- * function that sends its request.
- */
-export class PublicCall {
+/** One call. After `admit()`, `run()` takes it through the other steps. */
+class PublicCall {
   readonly #client: CallEnvironment;
   readonly #name: string;
   readonly #options: CallOptions | undefined;
@@ -129,14 +144,14 @@ export class PublicCall {
     if (slowCallMs !== Infinity) this.#times = new LatencyBreakdown(client.times);
   }
 
-  /** Returns the rejection of a refused call. An admitted call must `leave()`. */
+  /** Returns the rejection of a refused call. An admitted call must `run()`. */
   admit(): Promise<never> | undefined {
     const { running, isAdmitted, isInternal, work: transaction } = this.#client;
     try {
       if (isAdmitted === true) running?.assertInScope();
       else running?.assertOpen(this.#name);
     } catch (error) {
-      this.fail(error);
+      this.#fail(error);
       this.#emit();
       return Promise.reject(withContext(error, { operation: this.#name }));
     }
@@ -148,20 +163,21 @@ export class PublicCall {
       return undefined;
     }
     // An overloaded client may refuse ten calls for each that it serves, so this path does not even throw.
-    this.fail(refusal);
+    this.#fail(refusal);
     this.#emit();
     return limit.rejections.reject(refusal);
   }
 
-  async run<T>(work: (operation: Operation) => Promise<T>): Promise<T> {
+  async run<R, T>(work: CallWork<R, T>): Promise<T> {
     const client = this.#client;
+    let response: R | undefined;
     try {
       const queue = client.settings.admissionControl && this.#queue?.mustWait(this.#priority) === true
         ? this.#queue
         : undefined;
-      const delay = queue === undefined ? this.pacer?.enter() : undefined;
+      const delay = queue === undefined ? this.#pacer?.enter() : undefined;
       if (delay !== undefined) await delay;
-      const deadline = this.startTimeout();
+      const deadline = this.#startTimeout();
       // Wait before the operation exists, which saves memory for each of many waiting calls.
       const turn = queue === undefined
         ? this.#gate?.enter(deadline, this.#priority)
@@ -169,34 +185,45 @@ export class PublicCall {
       const runInSpan = client.spanFor === undefined
         ? spanFor(client, this.#name)
         : client.spanFor(this.#name);
-      if (runInSpan !== undefined) return await this.#runInSpan(runInSpan, { work, deadline, turn });
-      if (turn !== undefined) await turn;
-      return await work(this.begin(deadline));
+      if (typeof work === "function") {
+        if (runInSpan !== undefined) return await this.#runInSpan(runInSpan, { work, deadline, turn });
+        if (turn !== undefined) await turn;
+        return await work(this.#begin(deadline));
+      }
+      if (runInSpan !== undefined) {
+        response = await this.#runInSpan(runInSpan, { work: asFunction(work), deadline, turn });
+      } else {
+        if (turn !== undefined) await turn;
+        const pending = work.send(this.#begin(deadline), turn === undefined ? deadline.startedAt : undefined);
+        let first: R | undefined;
+        try {
+          first = await pending;
+        } catch (error) {
+          response = await work.retry({ error });
+        }
+        response ??= work.accept(first as R) ?? await work.retry({ response: first as R });
+      }
     } catch (error) {
-      const failure = this.fail(error);
-      if (this.isOverloaded) await client.running?.limit?.rejections.nextTurn();
+      const failure = this.#fail(error);
+      if (this.#error === "overloaded") await client.running?.limit?.rejections.nextTurn();
       throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
     } finally {
-      this.leave();
+      this.#leave();
     }
+    return work.toResult(response);
   }
 
   /** What delays the call if it is the excess of a burst. */
-  get pacer(): Pick<BurstLimiter, "enter" | "onResponse"> | undefined {
+  get #pacer(): Pick<BurstLimiter, "enter" | "onResponse"> | undefined {
     return this.#queue ?? this.#client.limiter;
   }
 
-  /** Whether the call has failed with `overloaded`. Its rejection must then wait for `Rejections.nextTurn()`. */
-  get isOverloaded(): boolean {
-    return this.#error === "overloaded";
-  }
-
   /** Throws if the client is closed, the signal aborted or an option invalid. */
-  startTimeout(): Deadline {
+  #startTimeout(): Deadline {
     return startTimeout(this.#client, this.#name, this.#options, this.#defaults);
   }
 
-  begin(deadline: Deadline): Operation {
+  #begin(deadline: Deadline): Operation {
     const client = this.#client;
     this.#times?.addStep("turn", this.#elapsedMs());
     const times = this.#times ?? client.times;
@@ -204,7 +231,7 @@ export class PublicCall {
   }
 
   /** Records the failure and returns the error for the caller. If invoked again, returns its argument. */
-  fail(error: unknown): unknown {
+  #fail(error: unknown): unknown {
     if (this.#error !== undefined) return error;
     if (error !== undefined && error === this.#pageCancelReason) this.#startedAt = undefined;
     const failure = this.#operation === undefined ? error : this.#operation.fail(error);
@@ -212,9 +239,9 @@ export class PublicCall {
     return failure;
   }
 
-  leave(): void {
+  #leave(): void {
     if (this.#error === undefined) {
-      this.pacer?.onResponse();
+      this.#pacer?.onResponse();
       this.#gate?.onSuccess();
     }
     this.#limit?.leave();
@@ -250,9 +277,9 @@ export class PublicCall {
     return runInSpan(async () => {
       try {
         if (turn !== undefined) await turn;
-        return await work(this.begin(deadline));
+        return await work(this.#begin(deadline));
       } catch (error) {
-        const failure = this.fail(error);
+        const failure = this.#fail(error);
         throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
       }
     });
@@ -277,6 +304,14 @@ export class PublicCall {
   #elapsedMs(): number {
     return this.#client.settings.environment.clock.now() - (this.#startedAt ?? 0);
   }
+}
+
+function asFunction<R>(exchange: Exchange<R, unknown>): (operation: Operation) => Promise<R> {
+  return (operation) =>
+    exchange.send(operation, undefined).then(
+      (response) => exchange.accept(response) ?? exchange.retry({ response }),
+      (error) => exchange.retry({ error }),
+    );
 }
 
 function startTimeout(

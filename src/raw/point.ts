@@ -6,7 +6,7 @@ import { copyBytes, EMPTY } from "../bytes/concat.ts";
 import { TikvError } from "../errors.ts";
 import { sendToCached, sendToKey } from "../plan/dispatch.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
-import type { RawGetBody, RawGetResponse } from "../rpc/commands/bodies.ts";
+import type { RawGetBody, RawGetResponse, RawPutBody, RawResponse } from "../rpc/commands/bodies.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { Descriptors } from "../rpc/commands/table.ts";
 import { assertEntrySize, type RawScope, writeCommandsOf } from "./scope.ts";
@@ -20,9 +20,11 @@ export async function getValue(
   const { routing } = scope.session;
   const request = createGetRequest(scope, key);
   const firstResponse = await sendToCached(routing, key, request, operation);
-  return valueOf(
-    firstResponse === STALE ? await sendToKey(routing, key, { request, operation }) : firstResponse,
-  );
+  const response = firstResponse === STALE
+    ? await sendToKey(routing, key, { request, operation })
+    : firstResponse;
+  assertNoError("RawGet", response.error);
+  return response.notFound ? undefined : response.value;
 }
 
 export function createGetRequest(
@@ -30,12 +32,6 @@ export function createGetRequest(
   key: Uint8Array,
 ): RegionRequest<RawGetBody, RawGetResponse> {
   return scope.session.routing.sender.request(COMMANDS.RawGet, { ...EMPTY_GET, key, cf: scope.columnFamily });
-}
-
-/** Returns the value of a response, or throws its error. */
-export function valueOf(response: RawGetResponse): Uint8Array | undefined {
-  assertNoError("RawGet", response.error);
-  return response.notFound ? undefined : response.value;
 }
 
 export interface PointEntry {
@@ -47,17 +43,25 @@ export interface PointEntry {
 
 export async function putValue(
   scope: RawScope,
-  { key, value, ttl }: PointEntry,
+  entry: PointEntry,
   operation: Operation,
 ): Promise<void> {
+  const { key } = entry;
   const { routing } = scope.session;
-  const body = { ...EMPTY_PUT, key, value, cf: scope.columnFamily, ttl, forCas: scope.isAtomic };
-  const request = routing.sender.request(writeCommandsOf(scope).RawPut, body);
+  const request = createPutRequest(scope, entry);
   const firstResponse = await sendToCached(routing, key, request, operation);
   const response = firstResponse === STALE
     ? await sendToKey(routing, key, { request, operation })
     : firstResponse;
   assertNoError("RawPut", response.error);
+}
+
+export function createPutRequest(
+  scope: RawScope,
+  { key, value, ttl }: PointEntry,
+): RegionRequest<RawPutBody, RawResponse> {
+  const body = { ...EMPTY_PUT, key, value, cf: scope.columnFamily, ttl, forCas: scope.isAtomic };
+  return scope.session.routing.sender.request(writeCommandsOf(scope).RawPut, body);
 }
 
 export async function deleteKey(scope: RawScope, key: Uint8Array, operation: Operation): Promise<void> {

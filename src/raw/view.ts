@@ -15,12 +15,12 @@ import { isVersioned } from "../codec/schema_codec.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { anySignal } from "../async/sync/abort.ts";
-import { runCompound } from "../observe/lifecycle.ts";
+import { runCompound, runOperation } from "../observe/lifecycle.ts";
+import { assertKeySize } from "../plan/size_limits.ts";
 import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";
 import { deleteKeys, putValues, type RawBatchEntry } from "./batch.ts";
-import { canGetDirectly, getDirectly } from "./direct_get.ts";
 import { checkLoadOptions, loadEntries, type LoadOptions, type LoadProgress } from "./load.ts";
 import {
   type BatchScanOptions,
@@ -29,7 +29,8 @@ import {
   checkTtl,
   type PutOptions,
 } from "./options.ts";
-import { deleteKey, getTtl, putValue } from "./point.ts";
+import { deleteKey, getTtl } from "./point.ts";
+import { GetCall, PutCall } from "./point_call.ts";
 import { computeChecksum, deleteRange, type RawRangeChecksum } from "./range.ts";
 import { ViewEncoder } from "./encode.ts";
 import { type RawScope, runCall } from "./scope.ts";
@@ -53,23 +54,28 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     this.#versioned = isVersioned(codec.values) ? { ...scope, codec } : undefined;
   }
 
+  // `get()` and `put()` are not async, which saves CPU time, above all for a call that is rejected.
   override get(key: KeyIn<K>, options?: CallOptions): Promise<ValueOut<V> | undefined> {
-    return canGetDirectly(this.#scope.session)
-      ? getDirectly(this.#scope, this.#codec, key, options)
-      : super.get(key, options);
+    try {
+      const { session, defaults } = this.#scope;
+      const encoded = this.#codec.encodeKeyPooled(key);
+      checkCallOptions(options);
+      assertKeySize(session.settings, encoded);
+      const call = new GetCall(this.#scope, encoded, this.#codec, key);
+      return runOperation(session, { name: "raw.get", options, defaults }, call);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
-  // Not async, which saves CPU time, above all for a call that is rejected.
   put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void> {
     try {
+      const { session, defaults } = this.#scope;
       const entry = this.#encoder.entry(key, value, checkPutOptions(options, this.#scope.ttl));
-      return runCall(this.#scope, "raw.put", {
-        options,
-        work: (operation) =>
-          this.#versioned
-            ? putVersioned(this.#versioned, entry, operation)
-            : putValue(this.#scope, entry, operation),
-      });
+      const work = this.#versioned === undefined
+        ? new PutCall(this.#scope, entry)
+        : putVersioned.bind(undefined, this.#versioned, entry);
+      return runOperation(session, { name: "raw.put", options, defaults }, work);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -235,16 +235,25 @@ function send<I, O>(
   const timeoutMs = firstTimeoutMs ?? attemptTimeoutMs(options, command);
   const attemptTimesOutFirst = now + timeoutMs < deadline.at;
   const { requestTrace } = options.settings;
-  const fields = buildContextFields(request, region.leader === peer ? "leader" : "follower", kind);
-  const context = encodeContext(options, {
+  const ownFields = buildContextFields(request, region.leader === peer ? "leader" : "follower", kind);
+  const fields = requestTrace === undefined ? ownFields : withTrace(ownFields, requestTrace(span?.traceId));
+  // Lets TiKV drop the request once the client has stopped waiting.
+  const maxExecutionMs = attemptTimesOutFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now));
+  const { isRetry } = request;
+  const isCacheable = !isRetry && busyThresholdMs === 0 && fields === undefined;
+  // Consecutive requests to a peer usually have the same context, so its encoding is cached.
+  const cached = cachedContextOf(region, peer);
+  const isCached = isCacheable && cached?.kind === kind && cached.maxExecutionMs === maxExecutionMs &&
+    cached.bucketsVersion === region.buckets?.version;
+  const context = isCached ? cached.firstAttempt : encodeContext(options, {
     region,
     peer,
-    fields: requestTrace === undefined ? fields : withTrace(fields, requestTrace(span?.traceId)),
-    // Lets TiKV drop the request once the client has stopped waiting.
-    maxExecutionMs: attemptTimesOutFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now)),
-    isRetry: request.isRetry,
+    fields,
+    maxExecutionMs,
+    isRetry,
     kind,
     busyThresholdMs,
+    isCacheable,
   });
   // `is_retry_request` means "may have been executed before", which remains true after a region error.
   request.isRetry = true;
@@ -253,11 +262,14 @@ function send<I, O>(
   const address = peer.store.address;
   const targetStore = proxy === undefined ? peer.store : proxy.store;
   const { lateHandler } = request.options;
-  const args = { context, body, plain: request.body };
   const attemptDeadline = attemptTimesOutFirst
     ? new Deadline(clock, now + timeoutMs, deadline.token, deadline.startedAt)
     : deadline;
-  const response = options.client.call(targetStore, command, args, {
+  // One object serves as both arguments, which saves an allocation.
+  const call = {
+    context,
+    body,
+    plain: request.body,
     deadline: lateHandler === undefined
       ? attemptDeadline
       : new Deadline(clock, now + lateHandler.timeoutMs, undefined, now),
@@ -278,7 +290,8 @@ function send<I, O>(
     records: request.records,
     permit,
     onSent: span?.addEvent.bind(span, "sent"),
-  });
+  } as const;
+  const response = options.client.call(targetStore, command, call, call);
   if (lateHandler === undefined) return response;
   return raceDeadline(response, {
     deadline: attemptDeadline,
@@ -357,20 +370,13 @@ interface ContextInput {
   readonly isRetry: boolean;
   readonly kind: ReadType;
   readonly busyThresholdMs: number;
+  readonly isCacheable: boolean;
 }
 
-// Consecutive requests to a peer usually have the same context, so its encoding is cached.
 function encodeContext(options: SenderOptions, input: ContextInput): Uint8Array {
-  const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs } = input;
+  const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs, isCacheable } = input;
   const bucketsVersion = region.buckets?.version;
   const cached = cachedContextOf(region, peer);
-  const isCacheable = !isRetry && busyThresholdMs === 0 && fields === undefined;
-  if (
-    isCacheable && cached !== undefined && cached.kind === kind && cached.maxExecutionMs === maxExecutionMs &&
-    cached.bucketsVersion === bucketsVersion
-  ) {
-    return cached.firstAttempt;
-  }
   const fixed = cached?.fixed ?? encodeRegionContext({
     regionId: region.id,
     confVer: region.confVer,

@@ -118,8 +118,8 @@ export class Estimator {
     const latencyMs = Math.max(now - sample.sentAt, MIN_LATENCY_MS);
     const { flow } = sample;
     flow.onServed(sample, latencyMs, sample.sentAt > this.limitedAt, now);
-    const usualMs = Math.max(latencyMs, flow.typicalMs);
-    this.inFlight -= flow.dropStragglers(usualMs, now) + (flow.lockFlow?.dropStragglers(usualMs, now) ?? 0);
+    this.inFlight -= flow.dropStragglers(flow, latencyMs, now) +
+      (flow.lockFlow?.dropStragglers(flow, latencyMs, now) ?? 0);
     const peak = this.#peak;
     if (latencyMs >= peak.latencyMs || now - peak.at > PEAK_MS) {
       peak.latencyMs = latencyMs;

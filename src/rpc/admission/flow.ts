@@ -28,8 +28,7 @@ export class Flow implements Measurement {
   /** The load of the request that was served last, and the part of that load that was served before it. */
   lastLoad = 0;
   provenLoad = 0;
-  /** A moving geometric mean, so that a minority of fast requests exposes a majority of slow ones. */
-  typicalMs = 0;
+  #typicalLogMs = 0;
   totalServed = 0;
   servedAt: number = -Infinity;
   pauseMs = 0;
@@ -49,6 +48,11 @@ export class Flow implements Measurement {
   constructor(hasLockWaits: boolean, writesData: boolean) {
     this.writesData = writesData;
     this.hasLockWaits = hasLockWaits;
+  }
+
+  /** A moving geometric mean, so that a minority of fast requests exposes a majority of slow ones. */
+  get typicalMs(): number {
+    return this.totalServed === 0 ? 0 : Math.exp(this.#typicalLogMs);
   }
 
   /** Counts a request, and returns its sequence number. */
@@ -87,14 +91,15 @@ export class Flow implements Measurement {
     this.lastLoad = load * Math.min(1, servedShare * allowance);
     this.#loadSum += this.lastLoad;
     this.#sentAtSum += sentAt;
-    const typicalMs = this.typicalMs || latencyMs;
-    this.typicalMs = typicalMs * (latencyMs / typicalMs) ** Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
+    const gain = this.totalServed === 1 ? 1 : Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
+    this.#typicalLogMs += (Math.log(latencyMs) - this.#typicalLogMs) * gain;
   }
 
-  /** Stops counting the requests that are much older than one that was just served, and returns their number. */
-  dropStragglers(latencyMs: number, now: number): number {
+  /** Stops counting the requests that are much older than one that `flow` has just served, and returns their number. */
+  dropStragglers(flow: Flow, latencyMs: number, now: number): number {
     const cohort = this.#cohort;
-    if (now - cohort.at <= STRAGGLER_AGE * latencyMs) return 0;
+    const ageMs = (now - cohort.at) / STRAGGLER_AGE;
+    if (ageMs <= latencyMs || ageMs <= flow.typicalMs) return 0;
     const stragglers = cohort.count;
     this.inFlight -= stragglers;
     this.#lastStraggler = cohort.sequence;
