@@ -10,6 +10,7 @@ import { Flow, type Sample } from "../../src/rpc/admission/flow.ts";
 import type { Attempt } from "../../src/rpc/admission/silence.ts";
 import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
 import { Window } from "../../src/rpc/admission/window.ts";
+import { RawGet } from "../../src/rpc/commands/descriptors.ts";
 
 function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
   const estimator = new Estimator(() => 0);
@@ -18,6 +19,8 @@ function windowWith(inFlight: number): { estimator: Estimator; window: Window; r
   const request = {
     flow,
     timeoutMs: 1_000,
+    command: RawGet,
+    regionId: 1n,
     sequence: 1,
     sentAt: 0,
     load: 1,
@@ -76,4 +79,14 @@ test("a response that overtakes a burst does not prove that the store can serve 
   sample.flow.onServed(sample, 250, false, 250);
   window.onServed(sample, 250);
   assert.equal(window.size, 4);
+});
+
+test("a silence spares other regions only until many have timed out", () => {
+  const { window, request } = windowWith(32);
+  const other = { ...request, regionId: 100n };
+  window.onTimeout(request, 1_000);
+  assert.equal(window.sendsAhead(request, false, 1_000), false);
+  assert.equal(window.sendsAhead(other, false, 1_000), true);
+  for (let regionId = 2n; regionId <= 8n; regionId++) window.onTimeout({ ...request, regionId }, 1_000);
+  assert.equal(window.sendsAhead(other, false, 1_000), false);
 });

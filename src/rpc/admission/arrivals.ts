@@ -15,7 +15,7 @@ export class Arrivals {
   #servedCallRate = 0;
   /** The highest recent call rate that the store has sustained. */
   #sustainedCallRate = 0;
-  /** A leaky bucket of the calls above that rate. */
+  /** A leaky bucket of the calls above that rate. It has no cap, because a burst is a surge for as long as it waits. */
   #excess = 0;
 
   get callRate(): number {

@@ -49,6 +49,7 @@ export class Permit implements Sample, Attempt {
   readonly work: Work | undefined;
   readonly flow: Flow;
   readonly timeoutMs: number;
+  readonly regionId: bigint | undefined;
   readonly sequence: number;
   readonly load: number;
   readonly flowLoad: number;
@@ -64,7 +65,7 @@ export class Permit implements Sample, Attempt {
   constructor(
     lane: Lane,
     { command, operation }: AdmissionRequest,
-    { flow, timeoutMs }: Attempt,
+    { flow, timeoutMs, regionId }: Attempt,
     now: number,
   ) {
     const { estimator } = lane;
@@ -73,6 +74,7 @@ export class Permit implements Sample, Attempt {
     this.work = operation.existingWork;
     this.flow = flow;
     this.timeoutMs = timeoutMs;
+    this.regionId = regionId;
     this.sequence = estimator.onSent(this.flow, now);
     this.load = estimator.inFlight;
     this.flowLoad = this.flow.inFlight;
@@ -99,9 +101,11 @@ class WaitingRequest extends Waiter implements Attempt {
   readonly request: AdmissionRequest;
   readonly flow: Flow;
   readonly timeoutMs: number;
+  readonly command: Descriptor<unknown, unknown>;
+  readonly regionId: bigint | undefined;
   permit: Permit | undefined;
 
-  constructor(request: AdmissionRequest, { flow, timeoutMs }: Attempt) {
+  constructor(request: AdmissionRequest, { flow, timeoutMs, regionId }: Attempt) {
     const { command, operation: { deadline, work }, priority, bytes } = request;
     const { at: expiresAt, startedAt } = earlierDeadline(request.operation);
     const rank = command.cost.endsLocks || (command.cost.writesData && work.hasLocks)
@@ -111,6 +115,8 @@ class WaitingRequest extends Waiter implements Attempt {
     this.request = request;
     this.flow = flow;
     this.timeoutMs = timeoutMs;
+    this.command = command;
+    this.regionId = regionId;
     this.isStarted = work.isStarted;
     this.roundTrips = work.roundTrips;
   }
@@ -173,7 +179,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const isLate = command.cost.writesData && now + this.lateness.writeMs > earlierDeadline(operation).at;
     const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
-      (window.state === "silent" && window.sendsAhead(attempt, request.regionId, !queue.outranks(rank), now));
+      (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(rank), now));
     return maySend ? this.#admit(request, attempt, now) : undefined;
   }
 
@@ -246,7 +252,7 @@ export class Lane implements Outlet<WaitingRequest> {
   neededMs(waiter: WaitingRequest): number {
     const { queue } = this;
     const others = Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1);
-    return this.lateness.neededMs(waiter, queue.isShedding, others + this.#deps.waitingBefore(this));
+    return this.lateness.neededMs(waiter, others + this.#deps.waitingBefore(this));
   }
 
   /** Keeps the background commits of a burst's first transactions from using up the time of the others. */
@@ -266,7 +272,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const { latencyMs, inFlight } = this.estimator;
     reason ??= this.window.state === "silent"
       ? "the store does not respond"
-      : `the store is overloaded, with a latency of ${Math.round(latencyMs)} ms, ` +
+      : `the store is overloaded, with ${latencyMs > 0 ? `a latency of ${Math.ceil(latencyMs)} ms, ` : ""}` +
         `${inFlight} requests in flight and ${this.queue.length} waiting`;
     const message = `RPC error (${method} to ${address}): ${reason}; the request was not sent`;
     const code = kind === "overloaded" ? GRPC.RESOURCE_EXHAUSTED : GRPC.UNAVAILABLE;
@@ -274,11 +280,13 @@ export class Lane implements Outlet<WaitingRequest> {
     return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
   }
 
-  #attemptOf({ command, priority, operation, attemptTimeoutMs }: AdmissionRequest): Attempt {
+  #attemptOf({ command, priority, operation, attemptTimeoutMs, regionId }: AdmissionRequest): Attempt {
     const { at, startedAt } = earlierDeadline(operation);
     return {
       flow: this.estimator.flow(command, priority),
       timeoutMs: Math.min(at - startedAt, attemptTimeoutMs),
+      command,
+      regionId,
     };
   }
 
@@ -302,7 +310,7 @@ export class Lane implements Outlet<WaitingRequest> {
     }
     if (work?.isTransaction === true && !work.isStarted) this.#deps.onTransaction();
     work?.start();
-    this.window.onSent(attempt, request.regionId, now);
+    this.window.onSent(attempt, now);
     return new Permit(this, request, attempt, now);
   }
 

@@ -46,12 +46,12 @@ export class Lateness {
    * A waiter with less time left is rejected.
    * @param alternatives how many other calls wait, and could use its place
    */
-  neededMs(waiter: WaitingRequest, isShedding: boolean, alternatives: number): number {
+  neededMs(waiter: WaitingRequest, alternatives: number): number {
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
     // An estimate can exceed the timeout of an attempt, but no request does.
     const attempts = waiter.flow.writesData ? 1 : this.#transactions.roundTrips;
-    const ms = Math.min(this.#estimateMs(waiter, isShedding), waiter.timeoutMs * attempts);
+    const ms = Math.min(this.#estimateMs(waiter), waiter.timeoutMs * attempts);
     if (this.#window.state !== "limited") return ms;
     // A margin costs nothing only while other calls keep the store busy. Beyond that, it would reject a whole burst.
     return Math.min(ms, this.#likelyMs(waiter) + alternatives / this.#estimator.drainRate);
@@ -99,21 +99,15 @@ export class Lateness {
     return scaledMs + laterMs * this.#laterRoundTrips(request.operation);
   }
 
-  #estimateMs(
-    { request: { command, operation }, rank, isStarted }: WaitingRequest,
-    isShedding: boolean,
-  ): number {
+  #estimateMs({ request: { command, operation }, rank, isStarted }: WaitingRequest): number {
     const { state } = this.#window;
     const { highestMs, latencyMs, baseMs, scaledMs } = this.#estimator;
     if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
     if (state !== "limited") {
       return command.cost.writesData ? this.writeMs : state === "queued" ? scaledMs : 0;
     }
-    const { isTransaction, roundTrips } = operation.work;
-    if (isTransaction && !isStarted) return this.transactionMs;
-    const ms = command.isWrite ? this.writeMs : Math.max(highestMs, baseMs);
-    if (!isTransaction || command.cost.writesData || !isShedding) return ms;
-    return Math.max(ms, latencyMs * (this.#transactions.roundTrips - roundTrips + 1));
+    if (operation.work.isTransaction && !isStarted) return this.transactionMs;
+    return command.isWrite ? this.writeMs : Math.max(highestMs, baseMs);
   }
 }
 

@@ -40,7 +40,7 @@ export class Limit {
   get size(): number {
     const size = this.#isDraining
       ? this.rate * (this.#baseMs + (this.#targetMs - this.#baseMs) * DRAINED_QUEUE)
-      : Math.max(this.rate * this.#targetMs, this.#growingSize, this.#varyingSize);
+      : Math.max(this.rate * this.#targetMs, this.#varyingSize);
     return size + Math.sqrt(size);
   }
 
@@ -52,7 +52,7 @@ export class Limit {
     this.rate = Math.max(rate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
     this.#baseMs = Math.min(this.#baseMs, latencyMs);
     if (latencyMs < this.#targetMs * NOISE) this.#restart(now);
-    else if (this.#isChanging(now)) this.#startLevel(now);
+    else if (this.#isChanging) this.#startLevel(now);
     else if (this.#hasYieldedInVain) {
       this.#estimator.adoptBase();
       this.#baseMs = latencyMs;
@@ -66,13 +66,12 @@ export class Limit {
    * two, so that different ones coincide.
    */
   drainIfDue(isShedding: boolean, now: number, wallNow: number): void {
-    const { latencyMs, floorMs, intervalMs } = this.#estimator;
+    const { floorMs, intervalMs } = this.#estimator;
     const { ms: budgetMs } = this.#budget;
     const hasAdopted = this.#baseMs > floorMs;
-    if (!hasAdopted && now - this.#met.at <= budgetMs) return;
-    const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * PATIENCE_BUDGETS));
-    const isDue = isShedding && wallNow % periodMs < intervalMs;
-    if (!isDue && !(hasAdopted && latencyMs > budgetMs * NOISE)) return;
+    if (!isShedding || (!hasAdopted && now - this.#met.at <= budgetMs)) return;
+    const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * DRAIN_PERIOD_BUDGETS));
+    if (wallNow % periodMs >= intervalMs) return;
     this.#baseMs = floorMs;
     this.#restart(now);
     this.#isDraining = true;
@@ -88,21 +87,11 @@ export class Limit {
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }
 
-  /** The square roots of many small windows can double the queue. */
-  get #isNearTarget(): boolean {
-    return this.#estimator.latencyMs < 2 * this.#targetMs;
-  }
-
-  /** Without a queue, the window grows quickly, however little of the budget the base leaves. */
-  get #growingSize(): number {
-    const { latencyMs, load } = this.#estimator;
-    return latencyMs < this.#baseMs * NOISE ? BASE_GROWTH * load : 0;
-  }
-
   /** Keeps the window from shrinking in the peaks of a varying latency, unless they would then miss the budget. */
   get #varyingSize(): number {
-    // On TiKV, the latency of a shared queue also varies, and the peak rate would preserve unequal shares.
-    if (this.#isNearTarget) return 0;
+    // On TiKV, the latency of a shared queue also varies, and the peak rate would preserve unequal shares. The square
+    // roots of many small windows can double that queue.
+    if (this.#estimator.latencyMs < 2 * this.#targetMs) return 0;
     const { ms: budgetMs } = this.#budget;
     return Math.min(
       this.#variation.peakRate * targetQueueMs(budgetMs),
@@ -111,20 +100,16 @@ export class Limit {
   }
 
   /** Whether a queue is draining, or a client that has joined is filling it and will soon yield too. */
-  #isChanging(now: number): boolean {
+  get #isChanging(): boolean {
     const { latencyMs } = this.#estimator;
-    const isPatient = now - this.#met.at <= this.#budget.ms * PATIENCE_BUDGETS;
-    return latencyMs * NOISE < this.#level.latencyMs ||
-      (isPatient && latencyMs > this.#level.latencyMs * HEADROOM);
+    return latencyMs * NOISE < this.#level.latencyMs || latencyMs > this.#level.latencyMs * HEADROOM;
   }
 
   /** Whether sending less has only cost throughput, so that the latency is not the client's own queue. */
   get #hasYieldedInVain(): boolean {
     const { latencyMs, rate, sentAt } = this.#estimator;
     if (sentAt <= this.#level.at + DRAIN_ROUND_TRIPS * latencyMs) return false;
-    // Clients that share a store also lose rate to each other. Only a drain tells that from another cause.
-    const mayBeShared = this.isEffective && this.#isNearTarget;
-    return this.#isDraining || (rate < this.#met.rate / 2 && !mayBeShared);
+    return this.#isDraining || rate < this.#met.rate / 2;
   }
 
   #restart(now: number): void {
@@ -148,7 +133,6 @@ function targetQueueMs(budgetMs: number): number {
 
 const TARGET = 0.22;
 const DRAINED_QUEUE = 0.4;
-const BASE_GROWTH = 1.5;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
-const PATIENCE_BUDGETS = 4;
+const DRAIN_PERIOD_BUDGETS = 4;

@@ -11,6 +11,8 @@ export interface Attempt {
   readonly flow: Flow;
   /** The timeout of its call or transaction, or that of an attempt if it is shorter. */
   readonly timeoutMs: number;
+  readonly command: { readonly name: string };
+  readonly regionId: bigint | undefined;
 }
 
 export class Silence {
@@ -22,6 +24,8 @@ export class Silence {
   #sentAt = 0;
   /** The longest timeout that was too short in this silence. */
   #timeoutMs = 0;
+  /** The pairs of a region and a command that have timed out in it. `MAX_SLOW_KINDS` of them stand for all. */
+  readonly #kinds = new Set<string>();
 
   constructor(budget: Budget) {
     this.#budget = budget;
@@ -31,28 +35,31 @@ export class Silence {
     return this.#budget.ms / PROBES_PER_BUDGET;
   }
 
-  /** Whether the store went silent again as soon as it got the load back. */
-  get isRelapse(): boolean {
-    return this.#sentAt - this.endedAt < this.#budget.ms * RELAPSE_BUDGETS;
-  }
-
   /**
    * Whether the silence says nothing about a request. Reads can stay fast while every write times out, so each other
-   * flow may have a probe of its own. A slow store can also serve the calls that have more time.
+   * flow may have a probe of its own. A slow store can also serve the calls that have more time, and a slow region
+   * or slow scans do not affect other requests.
    */
-  spares({ flow, timeoutMs }: Attempt): boolean {
+  spares(attempt: Attempt): boolean {
     if (this.flow === undefined) return false;
+    const { flow, timeoutMs, regionId } = attempt;
     if (timeoutMs > 2 * this.#timeoutMs) return true;
-    return (flow !== this.flow && flow.inFlight === 0) || this.#hasOvertaken(flow.sentAt, flow.latencyMs);
+    const isUntried = flow === this.flow
+      ? regionId !== undefined && this.#kinds.size < MAX_SLOW_KINDS && !this.#kinds.has(kindOf(attempt))
+      : flow.inFlight === 0;
+    return isUntried || this.#hasOvertaken(flow.sentAt, flow.latencyMs);
   }
 
   /** Records a timeout of a request that is not a straggler. Returns whether that starts or confirms a silence. */
-  onTimeout({ flow, sentAt, timeoutMs }: Sample & Attempt, now: number): boolean {
+  onTimeout(attempt: Sample & Attempt, now: number): boolean {
+    const { flow, sentAt, timeoutMs } = attempt;
     const { ms: budgetMs } = this.#budget;
     const hadTime = now - sentAt >= Math.max(budgetMs / HEADROOM, flow.latencyMs);
     if (!hadTime || now - flow.servedAt < budgetMs * SILENT_SHARE || sentAt < this.endedAt) return false;
     this.#sentAt = sentAt;
     this.#timeoutMs = Math.max(timeoutMs, this.flow === undefined ? 0 : this.#timeoutMs);
+    if (this.flow === undefined) this.#kinds.clear();
+    if (this.#kinds.size < MAX_SLOW_KINDS) this.#kinds.add(kindOf(attempt));
     // This request counts too, or a window of the minimum size could never become silent.
     if (flow.inFlight + 1 < MIN_OVERLOAD_REQUESTS) return false;
     this.flow = flow;
@@ -73,6 +80,10 @@ export class Silence {
   }
 }
 
+function kindOf({ command, regionId }: Attempt): string {
+  return `${regionId} ${command.name}`;
+}
+
 const SILENT_SHARE = 0.12;
 const PROBES_PER_BUDGET = 4;
-const RELAPSE_BUDGETS = 4;
+const MAX_SLOW_KINDS = 8;

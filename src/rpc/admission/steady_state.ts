@@ -36,11 +36,6 @@ export class SteadyState {
     this.#previousPending = mean;
   }
 
-  /** Forgets the steady state if transactions time out at about its latency. */
-  refute(latencyMs: number): void {
-    if (latencyMs < this.#latencyMs * HEADROOM) this.#pending = 0;
-  }
-
   /** Discards the current measurement, after a timeout, a rejection or a limit. */
   interrupt(): void {
     this.#previousPending = 0;

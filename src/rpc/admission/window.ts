@@ -52,10 +52,9 @@ export class Window {
   #queueAt = -Infinity;
   #openedAt = 0;
   #openIntervals = 0;
-  /** When the state was last confirmed, and when and where a request was last sent. */
+  /** When the state was last confirmed, and when a request was last sent. */
   #confirmedAt = 0;
   #sentAt = 0;
-  #sentRegionId: bigint | undefined;
 
   constructor(estimator: Estimator, clock: Clock) {
     this.#estimator = estimator;
@@ -110,11 +109,8 @@ export class Window {
   }
 
   /** Whether a silent window sends a new request ahead of the waiters, which have less time left for a probe. */
-  sendsAhead(attempt: Attempt, regionId: bigint | undefined, mayProbe: boolean, now: number): boolean {
-    // If every probe went to one slow region, the others would stay closed.
-    const delay = regionId === this.#sentRegionId ? 1 : OTHER_REGION_PROBE_DELAY;
-    return this.#isSpared(attempt) ||
-      (mayProbe && now >= this.#sentAt + this.#silence.probeIntervalMs * delay);
+  sendsAhead(attempt: Attempt, mayProbe: boolean, now: number): boolean {
+    return this.#isSpared(attempt) || (mayProbe && now >= this.#sentAt + this.#silence.probeIntervalMs);
   }
 
   /** Records a new request, ahead of which `waiting` others wait in the client. */
@@ -131,15 +127,12 @@ export class Window {
 
   /** Records that a request has left the client's queue, whether or not it was sent. */
   onWaited(now: number): void {
-    // A limit for which no response has shown a queue must not be kept in place by the waiting that it causes.
-    if (this.state === "limited" && !this.#hasQueue && this.#limit?.isEffective === false) return;
-    this.#confirmedAt = now;
+    // Only responses confirm a limit, which would otherwise be kept in place by the waiting that it causes.
+    if (this.state !== "limited") this.#confirmedAt = now;
   }
 
-  onSent(attempt: Attempt, regionId: bigint | undefined, now: number): void {
-    if (this.#silence.spares(attempt)) return;
-    this.#sentAt = now;
-    this.#sentRegionId = regionId;
+  onSent(attempt: Attempt, now: number): void {
+    if (!this.#silence.spares(attempt)) this.#sentAt = now;
   }
 
   /** Records any response, even an error of the store. */
@@ -164,8 +157,8 @@ export class Window {
     const { latencyMs, floorMs, hasSettled } = this.#estimator;
     // A long latency that the distance does not explain, and that has never settled, is the queue of other clients.
     const hasJoinedQueue = !hasSettled && latencyMs > floorMs + MAX_TARGET_MS;
-    // A store that had a queue, or that goes silent whenever it gets the load, is overloaded and not frozen.
-    if (!this.#hasQueue && !hasJoinedQueue && !this.#silence.isRelapse) return;
+    // A store that had a queue is overloaded and not frozen.
+    if (!this.#hasQueue && !hasJoinedQueue) return;
     this.size = Math.max(1, this.#startLimit(now).size);
     this.#queueAt = now;
   }
@@ -177,17 +170,15 @@ export class Window {
     this.#variation.observe(this.#estimator, this.budget.ms, now);
     this.#limit?.onInterval(now);
     const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
-    if (isLivelocked) {
-      this.#queueAt = this.#excessAt = now;
-      this.#steady.refute(latencyMs);
-    }
+    if (isLivelocked) this.#queueAt = this.#excessAt = now;
     // A shorter period would end before the transactions of an overload begin to fail.
     const periodMs = Math.max(this.budget.ms * backlog.roundTrips, QUIET_MS);
     if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
     else this.#steady.observe(this.#estimator, backlog.pending, periodMs);
     this.#hasQueue = isQueued(latencyMs, baseMs, this.budget.ms);
     const isSteady = this.#steady.matches(backlog.pending, latencyMs);
-    this.#lag.observe(this.#estimator, !this.#hasQueue || isSteady, this.budget.ms, now);
+    const keepsUp = isSteady || !this.#hasQueue;
+    this.#lag.observe(this.#estimator, keepsUp, this.budget.ms, now);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
     if (!isSteady && this.#isExcessive(backlog)) this.#excessAt = now;
@@ -199,12 +190,15 @@ export class Window {
       const limit = this.#startLimit(now);
       limit.drainIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
       this.size = limit.size;
+      if (backlog.demand >= 1) this.#confirmedAt = now;
       return;
     }
     this.#endLimit();
     // A burst that waits in the client has not reached the store.
-    const keepsUp = isSteady || (!this.#hasQueue && backlog.pending <= this.#estimator.inFlight);
-    if (keepsUp && !backlog.isShedding) this.#estimator.arrivals.onSustained(this.#estimator.intervalMs);
+    const isAllSent = isSteady || backlog.pending <= this.#estimator.inFlight;
+    if (keepsUp && isAllSent && !backlog.isShedding) {
+      this.#estimator.arrivals.onSustained(this.#estimator.intervalMs);
+    }
     if (state !== "open") this.#openedAt = now;
     if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
@@ -280,6 +274,5 @@ const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
 const SETTLED_INTERVALS = 10;
-const OTHER_REGION_PROBE_DELAY = 0.75;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;

@@ -3,10 +3,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { kindOf } from "../../../src/errors.ts";
 import type { Capacity } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { countOutcomes, offerLoad } from "../../helpers/offered_load.ts";
-import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
 
@@ -122,3 +123,37 @@ test("the responses of a slow store do not postpone the burst of a new client", 
     assert.deepEqual(countOutcomes(records), { ok: records.length });
   }, slowStore(690));
 });
+
+test("a few calls to a healthy region succeed while all those to another time out", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { cluster } = fixture;
+    await cluster.split("m");
+    const client = await fixture.open({ timeoutMs: 1_000 });
+    await client.raw.batchPut([["a", "value"], ["z", "value"]]);
+    cluster.faults.add({ regionId: cluster.regionOf("a").id }, { type: "delay", ms: 3_000 });
+    const slow = offerLoad(fixture, [[100, 22]], () => client.raw.put("a", "value"));
+    assert.deepEqual(await callRarely(fixture, () => client.raw.put("z", "value")), Array(6).fill("ok"));
+    await slow;
+  }, { stores: 1 });
+});
+
+test("a few gets succeed while all scans of their region time out", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const client = await fixture.open({ timeoutMs: 1_000 });
+    await client.raw.get("key");
+    fixture.cluster.faults.add({ method: "RawScan" }, { type: "delay", ms: 3_000 });
+    const slow = offerLoad(fixture, [[100, 22]], () => client.raw.scan({ prefix: "k" }).toArray());
+    assert.deepEqual(await callRarely(fixture, () => client.raw.get("key")), Array(6).fill("ok"));
+    await slow;
+  }, { stores: 1 });
+});
+
+/** Returns the outcomes of six calls, which are too far apart to show that the store responds. */
+async function callRarely({ sleep }: VirtualCluster, call: () => Promise<unknown>): Promise<string[]> {
+  const outcomes = [];
+  while (outcomes.length < 6) {
+    await sleep(3_037);
+    outcomes.push(await call().then(() => "ok", kindOf));
+  }
+  return outcomes;
+}
