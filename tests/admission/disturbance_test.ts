@@ -77,6 +77,32 @@ const PLANS: Record<string, (draw: Draw, timeoutMs: number) => Plan> = {
     ],
     disturbance: { kind: "slow writes", delayMs: timeoutMs * draw.between(1.2, 3) },
   }),
+  "infrequent calls continue while all those to another region time out": (draw, timeoutMs) => {
+    const workloads = ["raw get", "raw put", "read", "optimistic", "pessimistic"] as const;
+    const workload = draw.pick(workloads);
+    const other = draw.chance(0.6) ? workload : draw.pick(workloads);
+    return {
+      roundTripMs: draw.log(1, 30),
+      loads: [
+        { workload, region: 0, from: 2 * timeoutMs, pace: { rate: draw.log(20, 200) * 1_000 / timeoutMs } },
+        {
+          role: "beside",
+          workload: other,
+          region: 1,
+          pace: { rate: draw.log(0.2, 0.6) * 1_000 / timeoutMs },
+        },
+      ],
+      disturbance: { kind: "slow region", delayMs: timeoutMs * draw.between(1.2, 3) },
+    };
+  },
+  "infrequent gets continue while every scan times out": (draw, timeoutMs) => ({
+    roundTripMs: draw.log(1, 30),
+    loads: [
+      { workload: "raw scan", from: 2 * timeoutMs, pace: { rate: draw.log(20, 200) * 1_000 / timeoutMs } },
+      { role: "beside", workload: "raw get", pace: { rate: draw.log(0.2, 0.6) * 1_000 / timeoutMs } },
+    ],
+    disturbance: { kind: "slow scans", delayMs: timeoutMs * draw.between(1.2, 3) },
+  }),
 };
 
 function sceneOf(
@@ -106,6 +132,11 @@ for (const [title, drawPlan] of Object.entries(PLANS)) {
       const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
       const breaches = findBreaches(comparison);
       assert.deepEqual(breaches, [], `${JSON.stringify(breaches)}\n${describeComparison(comparison)}`);
+      // These few calls would be lost in the totals.
+      const failed = comparison.on.calls.filter(({ load, outcome }) =>
+        load.role === "beside" && outcome !== "ok"
+      );
+      assert.equal(failed.length, 0, describeComparison(comparison));
     });
   }
 }

@@ -166,7 +166,7 @@ class Stage {
     const { length } = this.#scene.stores;
     const startedAt = this.#now;
     const id = this.#started++;
-    const region = load.workload === "hot key" ? 0 : turn % (2 * length);
+    const region = load.workload === "hot key" ? 0 : load.region ?? turn % (2 * length);
     const keys = { key: `${region}/${id}`, otherKey: `${(region + length) % (2 * length)}/${id}` };
     const outcome = await this.#perform(client, load, keys).then(() => "ok", (error) => {
       return types.isNativeError(error) && Object.hasOwn(error, "message") ? kindOf(error) : "not native";

@@ -29,6 +29,8 @@ export interface Load {
   readonly workload: Workload;
   readonly timeoutMs: number;
   readonly priority?: "low" | "high" | undefined;
+  /** The index of the one region that its calls go to. By default, they rotate over all. */
+  readonly region?: number;
   readonly valueBytes: number;
   /** How long a transaction's callback waits for something else. */
   readonly callbackMs: number;

@@ -54,6 +54,7 @@ function describeLoad({ clients }: Scene, load: Load): string {
     `${"rate" in pace ? `${short(pace.rate)}/s` : `${pace.callers} callers`} ${workload}`,
     `timeout ${seconds(load.timeoutMs)}`,
     ...priority === undefined ? [] : [`${priority} priority`],
+    ...load.region === undefined ? [] : [`region ${load.region}`],
     ...callbackMs === 0 ? [] : [`callback ${short(callbackMs)} ms`],
     ...valueBytes < 1_000 ? [] : [`${valueBytes} bytes`],
   ].join(", ");

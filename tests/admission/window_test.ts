@@ -81,12 +81,15 @@ test("a response that overtakes a burst does not prove that the store can serve 
   assert.equal(window.size, 4);
 });
 
-test("a silence spares other regions only until many have timed out", () => {
+test("a silence sends one request to each of a few other regions", () => {
   const { window, request } = windowWith(32);
-  const other = { ...request, regionId: 100n };
   window.onTimeout(request, 1_000);
-  assert.equal(window.sendsAhead(request, false, 1_000), false);
-  assert.equal(window.sendsAhead(other, false, 1_000), true);
-  for (let regionId = 2n; regionId <= 8n; regionId++) window.onTimeout({ ...request, regionId }, 1_000);
-  assert.equal(window.sendsAhead(other, false, 1_000), false);
+  const sent = [];
+  for (let index = 0; index < 100; index++) {
+    const attempt = { ...request, regionId: BigInt(index >> 1) };
+    if (!window.sendsAhead(attempt, false, 1_000)) continue;
+    window.onSent(attempt, 1_000);
+    sent.push(attempt.regionId);
+  }
+  assert.deepEqual(sent, [0n, 2n, 3n, 4n, 5n, 6n, 7n]);
 });

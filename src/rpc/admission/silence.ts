@@ -24,7 +24,7 @@ export class Silence {
   #sentAt = 0;
   /** The longest timeout that was too short in this silence. */
   #timeoutMs = 0;
-  /** The pairs of a region and a command that have timed out in it. `MAX_SLOW_KINDS` of them stand for all. */
+  /** The pairs of a region and a command that have been tried in it. `MAX_KINDS` of them stand for all. */
   readonly #kinds = new Set<string>();
 
   constructor(budget: Budget) {
@@ -36,18 +36,22 @@ export class Silence {
   }
 
   /**
-   * Whether the silence says nothing about a request. Reads can stay fast while every write times out, so each other
-   * flow may have a probe of its own. A slow store can also serve the calls that have more time, and a slow region
-   * or slow scans do not affect other requests.
+   * Whether the silence says nothing about a request. Reads can stay fast while every write times out, and one
+   * region or command while another does, so each may have a probe of its own. A slow store can also serve the calls
+   * that have more time.
    */
   spares(attempt: Attempt): boolean {
     if (this.flow === undefined) return false;
     const { flow, timeoutMs, regionId } = attempt;
     if (timeoutMs > 2 * this.#timeoutMs) return true;
     const isUntried = flow === this.flow
-      ? regionId !== undefined && this.#kinds.size < MAX_SLOW_KINDS && !this.#kinds.has(kindOf(attempt))
+      ? regionId !== undefined && this.#kinds.size < MAX_KINDS && !this.#kinds.has(kindOf(attempt))
       : flow.inFlight === 0;
     return isUntried || this.#hasOvertaken(flow.sentAt, flow.latencyMs);
+  }
+
+  onSent(attempt: Attempt): void {
+    if (attempt.flow === this.flow) this.#addKind(attempt);
   }
 
   /** Records a timeout of a request that is not a straggler. Returns whether that starts or confirms a silence. */
@@ -59,7 +63,7 @@ export class Silence {
     this.#sentAt = sentAt;
     this.#timeoutMs = Math.max(timeoutMs, this.flow === undefined ? 0 : this.#timeoutMs);
     if (this.flow === undefined) this.#kinds.clear();
-    if (this.#kinds.size < MAX_SLOW_KINDS) this.#kinds.add(kindOf(attempt));
+    this.#addKind(attempt);
     // This request counts too, or a window of the minimum size could never become silent.
     if (flow.inFlight + 1 < MIN_OVERLOAD_REQUESTS) return false;
     this.flow = flow;
@@ -75,6 +79,10 @@ export class Silence {
     return true;
   }
 
+  #addKind(attempt: Attempt): void {
+    if (this.#kinds.size < MAX_KINDS) this.#kinds.add(kindOf(attempt));
+  }
+
   #hasOvertaken(sentAt: number, latencyMs: number): boolean {
     return sentAt - latencyMs > this.#sentAt;
   }
@@ -86,4 +94,4 @@ function kindOf({ command, regionId }: Attempt): string {
 
 const SILENT_SHARE = 0.12;
 const PROBES_PER_BUDGET = 4;
-const MAX_SLOW_KINDS = 8;
+const MAX_KINDS = 8;

@@ -133,6 +133,7 @@ export class Window {
 
   onSent(attempt: Attempt, now: number): void {
     if (!this.#silence.spares(attempt)) this.#sentAt = now;
+    this.#silence.onSent(attempt);
   }
 
   /** Records any response, even an error of the store. */
