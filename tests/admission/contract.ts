@@ -43,19 +43,28 @@ function* rejections({ scene, on, off }: Comparison): Iterable<string> {
   if (on.probes.some((isHealthy, index) => !isHealthy && off.probes[index])) yield "a readiness probe fails";
 }
 
-function* aftermath({ on }: Comparison): Iterable<string> {
-  const later = on.calls.filter(({ load }) => load.role === "later");
-  const [old, fresh] = [
-    later.filter(({ load }) => load.client === 0),
-    later.filter(({ load }) => load.client > 0),
-  ];
+function* aftermath({ on, off }: Comparison): Iterable<string> {
+  const [old, fresh] = laterCalls(on);
   const rejected = old.filter(({ outcome }) => outcome === "overloaded").length;
   if (fresh.length === 0 || countOk(fresh) < fresh.length) return;
   if (rejected > 0) yield `${rejected} later calls are rejected, and none of a new client`;
   const [oldMs, freshMs] = [medianLatency(old), medianLatency(fresh)];
-  if (oldMs > 1.5 * freshMs + 50) {
+  if (oldMs - orderDelayMs(off) > 1.5 * freshMs + 50) {
     yield `later calls take ${round(oldMs)} ms, and ${round(freshMs)} ms in a new client`;
   }
+}
+
+/** Returns those of the first client, and those of the new one. */
+function laterCalls({ calls }: Run): [Call[], Call[]] {
+  const later = calls.filter(({ load }) => load.role === "later");
+  return [later.filter(({ load }) => load.client === 0), later.filter(({ load }) => load.client > 0)];
+}
+
+/** On a slow store, one client's calls can queue behind the other's even without admission control. */
+function orderDelayMs(off: Run): number {
+  const [old, fresh] = laterCalls(off);
+  if (countOk([...old, ...fresh]) < old.length + fresh.length) return 0;
+  return Math.max(0, medianLatency(old) - medianLatency(fresh));
 }
 
 function* overload({ scene, on, off }: Comparison): Iterable<string> {
