@@ -11,8 +11,13 @@ import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 const SEEDS = [1, 2, 3, 4, 5, 6];
-/** A peak of the latency started a limit in these scenes, although the rate of calls had not changed. */
-const REGRESSIONS = { title: "keeps changing", seeds: [11, 23, 2005] };
+/** Further seeds, by a part of their plan's title. */
+const REGRESSIONS = {
+  // A peak of the latency started a limit, although the rate of calls had not changed.
+  "keeps changing": [11, 23, 2005],
+  // A get waited behind the backlog of a silence until it timed out.
+  "infrequent gets": [12],
+};
 
 interface Plan {
   readonly roundTripMs: number;
@@ -123,7 +128,10 @@ function sceneOf(
 }
 
 for (const [title, drawPlan] of Object.entries(PLANS)) {
-  for (const seed of title.includes(REGRESSIONS.title) ? [...SEEDS, ...REGRESSIONS.seeds] : SEEDS) {
+  const regressions = Object.entries(REGRESSIONS).flatMap(([part, seeds]) =>
+    title.includes(part) ? seeds : []
+  );
+  for (const seed of [...SEEDS, ...regressions]) {
     test(`${title} (seed ${seed})`, SLOW, async () => {
       const draw = new Draw(seed);
       // Keeps the round trip below the second that `isHealthy()` allows a store.

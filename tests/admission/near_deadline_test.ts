@@ -4,19 +4,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk } from "./contract.ts";
+import { LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
 import { Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
-const LOAD = { role: "main", client: 0, valueBytes: 20, callbackMs: 0 } as const;
-
-function sceneOf(scene: Pick<Scene, "seed" | "roundTripMs" | "capacity" | "clients" | "loads">): Scene {
-  return {
-    ...{ ...scene, theme: "free", jitter: 0, variability: 0, hasRandomArrivals: true, offered: 1 },
-    ...{ from: 0, to: Math.max(...scene.loads.map(({ to }) => to)), disturbance: undefined },
-    stores: [{ serviceMs: 2_000 / scene.capacity, concurrency: 2 }],
-  };
-}
 
 /** A burst that takes longer than its timeout, beside a light load of the same client. */
 function burstOf(seed: number, workload: Load["workload"]): Scene {
@@ -112,4 +104,22 @@ test("a light client does not wait out its timeout behind the queue of a neighbo
   const ratios = await ratiosOf(12, neighborOf);
   // One scene still breaks the rule; see "Where it falls short" in the manual.
   assert.ok(ratios.filter((ratio) => ratio < 1).length <= 1 && Math.min(...ratios) >= 0.9, `${ratios}`);
+});
+
+test("a short hiccup on a distant link costs no further round trip", SLOW, async () => {
+  const ratios = await ratiosOf(12, (seed) => {
+    const draw = new Draw(seed);
+    const roundTripMs = draw.between(150, 400);
+    const timeoutMs = roundTripMs * draw.between(1.5, 2.5);
+    const rate = draw.log(100, 250);
+    const from = roundTripMs * draw.between(2, 6);
+    const to = from + roundTripMs * draw.between(1.5, 3);
+    const load = { ...LOAD, workload: draw.pick(["raw get", "raw put"]), timeoutMs, pace: { rate } };
+    const loads = [{ ...load, from: 0, to: to + 4 * timeoutMs }];
+    return {
+      ...sceneOf({ seed, roundTripMs, capacity: 10 * rate, clients: [true], loads }),
+      disturbance: { kind: "frozen store", from, to, delayMs: 0, slowdown: 1 },
+    };
+  });
+  assert.ok(Math.min(...ratios) >= 0.95, `${ratios}`);
 });

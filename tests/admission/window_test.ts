@@ -33,17 +33,6 @@ function windowWith(inFlight: number): { estimator: Estimator; window: Window; r
   return { estimator, window, request };
 }
 
-test("the backlog of a silence is released in steps if no response follows", () => {
-  const { estimator, window, request } = windowWith(32);
-  window.onTimeout(request, 1_000);
-  assert.equal(window.state, "silent");
-  window.onResponse(request, 2_000);
-  const firstAt = window.nextSendAt(request, 1_500, 1_000);
-  assert.ok(firstAt >= 3_000 && firstAt < 4_000, `${firstAt}`);
-  for (let count = 0; count < 32; count++) estimator.onSent(request.flow, 0);
-  assert.ok(window.nextSendAt(request, 1_500, 1_000) > firstAt);
-});
-
 test("a short budget expires in a lane that sees only cleanup", () => {
   const budget = new Budget();
   budget.add(20, 1, 0);
@@ -92,4 +81,16 @@ test("a silence sends one request to each of a few other regions", () => {
     sent.push(attempt.regionId);
   }
   assert.deepEqual(sent, [0n, 2n, 3n, 4n, 5n, 6n, 7n]);
+});
+
+test("a silent window that is full paces the requests that it would spare", () => {
+  const { estimator, window, request } = windowWith(32);
+  estimator.latencyMs = 900;
+  window.onTimeout(request, 1_000);
+  const read = { ...request, flow: new Flow(false, false), timeoutMs: 5_000 };
+  while (read.flow.inFlight < 100 && window.sendsAhead(read, true, 1_000)) {
+    window.onSent(read, 1_000);
+    estimator.onSent(read.flow, 1_000);
+  }
+  assert.equal(read.flow.inFlight, window.size + 1);
 });

@@ -27,6 +27,8 @@ export class Admission {
     });
     this.#deps = {
       ...deps,
+      otherLane: ({ labels: { address, lane } }) =>
+        this.#stores.get(address)?.[lane === "reads" ? "writes" : "reads"],
       onTransaction: () => this.starts.onAdmitted(),
       succeededTransactions: () => this.starts.successes,
       waitingBefore: (lane) => this.#shareOf(lane, this.callQueue.queue.length, this.starts.queue.length),

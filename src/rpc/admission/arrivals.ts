@@ -2,7 +2,7 @@
 // Tells a *surge* of this client's calls from a slower store or link. Both raise the latency and the requests in
 // flight, but only a surge raises the rate at which calls arrive. See `docs/contributing/admission.md`.
 
-import { INTERVALS_PER_ROUND_TRIP, MEMORY_BUDGETS, NOISE } from "./thresholds.ts";
+import { INTERVALS_PER_ROUND_TRIP, MEMORY_BUDGETS, NOISE, PEAK_DEVIATIONS } from "./thresholds.ts";
 
 export class Arrivals {
   /** A moving mean per millisecond. */
@@ -44,12 +44,12 @@ export class Arrivals {
     this.#decay(now);
   }
 
-  /** Records that the store has kept up in that interval. A long one was a pause, which refutes no earlier rate. */
+  /** Records that the store has kept up in that interval. A long one was a pause, which says little about any rate. */
   onSustained(intervalMs: number): void {
     const periods = Math.min(intervalMs / this.#periodMs, 1 / INTERVALS_PER_ROUND_TRIP);
     const remembered = this.#sustainedCallRate * Math.exp(-periods / MEMORY_BUDGETS);
     // The first requests of an overload find no queue either, so a rate counts in full only after a while.
-    const proof = Math.min(1, intervalMs / Math.min(this.#periodMs / 2, PROOF_MS));
+    const proof = Math.min(intervalMs / Math.min(this.#periodMs / 2, PROOF_MS), 1 / INTERVALS_PER_ROUND_TRIP);
     const provenRate = remembered + this.#servedCallRate * proof;
     this.#sustainedCallRate = Math.max(remembered, Math.min(this.#servedCallRate, provenRate));
     if (this.callRate <= this.#sustainedCallRate * NOISE) this.#excess = 0;
@@ -71,6 +71,5 @@ export class Arrivals {
   }
 }
 
-const PEAK_DEVIATIONS = 2;
 const PROOF_MS = 1_000;
 const MIN_COVERAGE = 1 / 3;

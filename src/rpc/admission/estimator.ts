@@ -5,8 +5,7 @@
 import type { Descriptor } from "../commands/descriptor.ts";
 import { Arrivals } from "./arrivals.ts";
 import { Flow, type Sample } from "./flow.ts";
-import { Saturation } from "./saturation.ts";
-import { INTERVALS_PER_ROUND_TRIP } from "./thresholds.ts";
+import { INTERVALS_PER_ROUND_TRIP, isQueued } from "./thresholds.ts";
 
 /** The estimates are updated once per interval. Each flow counts in proportion to its recent requests in flight. */
 export class Estimator {
@@ -25,19 +24,15 @@ export class Estimator {
   intervalMs = 0;
   /** The mean of the flows' base latencies. It is 0 before the first response. */
   baseMs = 0;
-  /** The lowest base that has lasted for two round trips of an open window. */
-  settledBaseMs: number = Infinity;
+  /** Whether the reads show that the latency of the writes is a queue. */
+  isSaturated = false;
   /** Since when the window has been limited; `Infinity` while it is not. */
   limitedAt: number = Infinity;
   /** When the store last responded, even with an error. */
   respondedAt: number = -Infinity;
-  /** By priority, with holes. */
-  readonly #saturations: (Saturation | undefined)[] = [];
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
   #startedAt = -Infinity;
-  /** The slowest recent request. */
-  readonly #peak = { latencyMs: 0, load: 1, at: -Infinity };
   /** The responses per millisecond of the latest intervals, oldest first. */
   readonly #rates: number[] = Array(INTERVALS_PER_ROUND_TRIP).fill(0);
 
@@ -45,24 +40,14 @@ export class Estimator {
     this.distanceMs = distanceMs;
   }
 
-  /** Until then, the base may be the queue of an overload that this client has joined. */
-  get hasSettled(): boolean {
-    return this.settledBaseMs < Infinity;
-  }
-
   /** The latency that is known not to be a queue. */
   get floorMs(): number {
-    return Math.min(this.hasSettled ? this.settledBaseMs : this.distanceMs(), this.baseMs);
-  }
-
-  /** The higher estimate, because a client that is unsure admits. */
-  get drainRate(): number {
-    return Math.max(this.rate, this.usualRate);
+    return Math.min(this.distanceMs(), this.baseMs);
   }
 
   /** The latency of a new request, if the requests in flight are all in the store's queue. */
   get expectedMs(): number {
-    return (this.inFlight + 1) / this.drainRate;
+    return (this.inFlight + 1) / this.rate;
   }
 
   /** Like `expectedMs`, which is too high if much of the latency is base and does not grow with the load. */
@@ -71,14 +56,9 @@ export class Estimator {
     return Math.min(this.expectedMs, this.baseMs + queueMs);
   }
 
-  /** Like `expectedMs`, which is too low if other clients refill the store's queue as this one's requests drain. */
-  get sharedMs(): number {
-    return Math.min(this.latencyMs, (this.inFlight + 1) / this.rate);
-  }
-
-  /** The latency of the slowest recent request, scaled down as the queue drains. */
-  get highestMs(): number {
-    return this.#peak.latencyMs * Math.min(1, (this.inFlight + 1) / this.#peak.load);
+  /** The lower of the latest latency and `expectedMs`. */
+  get leastMs(): number {
+    return Math.min(this.latencyMs, this.expectedMs);
   }
 
   /** TiKV queues reads apart from writes, and by priority. Writes of data wait for Raft, and most locks do not. */
@@ -86,7 +66,6 @@ export class Estimator {
     const hasLockWaits = isWrite && !writesData;
     const index = priority * 3 + (hasLockWaits ? 2 : writesData ? 1 : 0);
     const flow = this.#flows[index] ??= new Flow(hasLockWaits, writesData);
-    if (!isWrite) this.#saturations[priority] ??= new Saturation(flow);
     if (writesData) flow.lockFlow ??= this.#flows[priority * 3 + 2];
     return flow;
   }
@@ -120,12 +99,6 @@ export class Estimator {
     flow.onServed(sample, latencyMs, sample.sentAt > this.limitedAt, now);
     this.inFlight -= flow.dropStragglers(flow, latencyMs, now) +
       (flow.lockFlow?.dropStragglers(flow, latencyMs, now) ?? 0);
-    const peak = this.#peak;
-    if (latencyMs >= peak.latencyMs || now - peak.at > PEAK_MS) {
-      peak.latencyMs = latencyMs;
-      peak.load = sample.load;
-      peak.at = now;
-    }
     if (now - this.#startedAt < Math.max(this.latencyMs / INTERVALS_PER_ROUND_TRIP, MIN_INTERVAL_MS)) {
       return false;
     }
@@ -139,16 +112,31 @@ export class Estimator {
   }
 
   #measureFlows(budgetMs: number, now: number): void {
-    for (const saturation of this.#saturations) saturation?.observe(this.intervalMs, budgetMs, now);
+    this.isSaturated = false;
+    for (const flow of this.#flows) flow?.measure();
     for (const flow of this.#flows) {
-      flow?.measure();
-      if (flow === undefined || flow.load === 0) continue;
+      if (flow === undefined || flow.totalServed === 0 || flow.load + flow.inFlight === 0) continue;
       const latencyMs = Math.max(flow.latencyMs, flow.waitedMs(now));
-      const isSaturated = flow.writesData &&
-        this.#saturations.some((reads) => reads?.explains(latencyMs, now));
-      if (isSaturated) flow.latencyMs = latencyMs;
+      const isSaturated = flow.writesData && this.#haveReadsQueued(latencyMs, budgetMs, now);
+      if (isSaturated) {
+        flow.latencyMs = latencyMs;
+        flow.load ||= 1;
+        this.isSaturated = true;
+      }
       if (flow.served > 0) flow.base.observe(flow, this, !isSaturated && flow.sentAt <= this.limitedAt);
     }
+  }
+
+  /**
+   * TiKV responds to writes late and in batches, so their queue looks like a latency step. However, a slow disk leaves
+   * the reads alone, whereas a surge that uses up the store's CPU time queues them too.
+   */
+  #haveReadsQueued(writeMs: number, budgetMs: number, now: number): boolean {
+    return this.arrivals.isSurge &&
+      this.#flows.some((flow) =>
+        flow?.isRead === true && now - flow.servedAt < budgetMs && flow.latencyMs < writeMs &&
+        isQueued(flow.latencyMs, flow.base.ms, budgetMs)
+      );
   }
 
   #measureMeans(): void {
@@ -157,9 +145,7 @@ export class Estimator {
       if (flow === undefined || flow.load === 0) continue;
       // Most of the pending lock requests may be waiting for a lock, so only the served ones count.
       const maxCount = flow.hasLockWaits ? flow.served * INTERVALS_PER_ROUND_TRIP : Infinity;
-      const isSlowWrite = flow.writesData &&
-        this.#saturations.some((reads) => reads?.isSeparateQueue(flow.latencyMs));
-      const count = flow.weigh(Math.min(flow.peak, maxCount), this.intervalMs, isSlowWrite);
+      const count = flow.weigh(Math.min(flow.peak, maxCount), this.intervalMs);
       weight += count;
       baseMs += count * flow.base.ms;
       latencyMs += count * flow.latencyMs;
@@ -190,4 +176,3 @@ export class Estimator {
 
 const MIN_INTERVAL_MS = 5;
 const MIN_LATENCY_MS = 0.1;
-const PEAK_MS = 2_000;

@@ -50,6 +50,10 @@ export class Flow implements Measurement {
     this.hasLockWaits = hasLockWaits;
   }
 
+  get isRead(): boolean {
+    return !this.writesData && !this.hasLockWaits;
+  }
+
   /** A moving geometric mean, so that a minority of fast requests exposes a majority of slow ones. */
   get typicalMs(): number {
     return this.totalServed === 0 ? 0 : Math.exp(this.#typicalLogMs);
@@ -120,17 +124,16 @@ export class Flow implements Measurement {
 
   /** How long its requests have waited without any being served. */
   waitedMs(now: number): number {
-    if (this.served > 0 || this.inFlight === 0) return 0;
-    return now - Math.max(this.#busySince, this.servedAt);
+    return this.inFlight === 0 ? 0 : now - Math.max(this.#busySince, this.servedAt);
   }
 
   /**
-   * Updates and returns the weight. That of slow writes falls gradually, because transactions fill a window with reads
+   * Updates and returns the weight. That of writes falls gradually, because transactions fill a window with reads
    * and writes in turns, and the rate of the reads alone would admit more than can commit.
    */
-  weigh(count: number, intervalMs: number, isSlowWrite: boolean): number {
+  weigh(count: number, intervalMs: number): number {
     this.#idleMs = this.peak > 0 ? 0 : this.#idleMs + intervalMs;
-    if (!isSlowWrite || this.#idleMs > MAX_IDLE_MS) return this.#weight = count;
+    if (!this.writesData || this.#idleMs > MAX_IDLE_MS) return this.#weight = count;
     const decay = Math.exp(-intervalMs / this.latencyMs / WEIGHT_ROUND_TRIPS);
     return this.#weight = Math.max(count, this.#weight * decay);
   }

@@ -2,7 +2,7 @@
 // Detects a store that is falling behind a load that it used to sustain. See `docs/contributing/admission.md`.
 
 import type { Estimator } from "./estimator.ts";
-import { HEADROOM, NOISE } from "./thresholds.ts";
+import { HEADROOM, NOISE, PEAK_DEVIATIONS } from "./thresholds.ts";
 
 export class Lag {
   /** Stays set until the store keeps up again. */
@@ -26,16 +26,16 @@ export class Lag {
       ? this.#growingIntervals + 1
       : 0;
     this.#latencyMs = latencyMs;
-    if (keepsUp) this.#keptUpAt = now;
     this.#hasGrown = !keepsUp && (this.#hasGrown || this.#growingIntervals >= GROWING_INTERVALS);
     // A store that serves out of order is too noisy to show a steady growth.
-    this.#isNearBudget = latencyMs * NOISE > budgetMs && now - this.#keptUpAt > budgetMs * BEHIND_BUDGETS;
+    if (keepsUp || latencyMs * NOISE < budgetMs) this.#keptUpAt = now;
+    this.#isNearBudget = now - this.#keptUpAt > budgetMs * BEHIND_BUDGETS;
   }
 }
 
 /** Whether more requests arrive than are served. Only in a queue does the load explain their latency meanwhile. */
 function isGrowing({ inFlight, load, rate, usualRate }: Estimator): boolean {
-  return inFlight > load * NOISE + Math.sqrt(load) && rate < usualRate * HEADROOM &&
+  return inFlight > load * NOISE + PEAK_DEVIATIONS * Math.sqrt(load) && rate < usualRate * HEADROOM &&
     usualRate < rate * HEADROOM;
 }
 

@@ -22,6 +22,8 @@ import { Window } from "./window.ts";
 export interface LaneDeps extends QueueDeps {
   /** The client's round trip to the cluster, without the queue of any store. It is 0 if unknown. */
   readonly distanceMs: () => number;
+  /** Returns the other lane of the same store. */
+  readonly otherLane: (lane: Lane) => Lane | undefined;
   /** Called when a transaction sends its first request. */
   readonly onTransaction: () => void;
   /** How many `client.transaction()` calls have succeeded, on any store. */
@@ -167,7 +169,8 @@ export class Lane implements Outlet<WaitingRequest> {
     }
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
-    if (rank === RANKS.high && window.state === "limited") window.budget.onHighPriority(now);
+    if (rank === RANKS.low) window.budget.onLowPriority(now);
+    else if (rank === RANKS.high) window.budget.onHighPriority(window.state === "limited", now);
     if (command.cost.endsLocks) window.budget.addCleanup(budgetMs, now);
     else window.budget.add(budgetMs, estimator.baseMs, now);
     const isNewCall = !command.cost.endsLocks &&
@@ -234,7 +237,7 @@ export class Lane implements Outlet<WaitingRequest> {
     );
     const at = this.window.nextSendAt(waiter, waitingSince, timeLeftMs);
     // The holder of the lock may be in the queue.
-    const mayBeBlocked = (at === Infinity || this.window.hasBacklogOfSilence(waitingSince)) &&
+    const mayBeBlocked = at === Infinity &&
       2 * this.#lockRequests > this.estimator.inFlight;
     return Math.min(
       at,
@@ -246,7 +249,7 @@ export class Lane implements Outlet<WaitingRequest> {
   drainMs(count: number): number {
     if (this.window.state !== "limited") return 0;
     const calls = count + this.#deps.waitingBefore(this);
-    return calls * this.#transactions.roundTrips / this.estimator.drainRate;
+    return calls * this.#transactions.roundTrips / this.estimator.rate;
   }
 
   neededMs(waiter: WaitingRequest): number {
@@ -328,6 +331,10 @@ export class Lane implements Outlet<WaitingRequest> {
       const { weightedRoundTrips: roundTrips } = this.#transactions;
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
+      const other = this.#deps.otherLane(this);
+      window.budget.otherLaneMs = other?.window.state === "limited" && !other.isIdle
+        ? other.window.budget.ms
+        : Infinity;
       window.onInterval({ demand, pending, isShedding, isLivelocked, roundTrips }, now);
     }
     window.onServed(permit, now);

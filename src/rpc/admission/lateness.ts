@@ -28,11 +28,11 @@ export class Lateness {
   get writeMs(): number {
     const { state } = this.#window;
     if (state === "open") return 0;
-    const { expectedMs, scaledMs, sharedMs, highestMs, latencyMs, baseMs, inFlight } = this.#estimator;
-    if (state === "silent") return sharedMs;
-    if (state === "queued") return inFlight < MIN_OVERLOAD_REQUESTS ? 0 : Math.max(scaledMs, sharedMs);
+    const { expectedMs, scaledMs, leastMs, latencyMs, baseMs, inFlight } = this.#estimator;
+    if (state === "silent") return leastMs;
+    if (state === "queued") return inFlight < MIN_OVERLOAD_REQUESTS ? 0 : Math.max(scaledMs, leastMs);
     // The other estimates fall as this client's requests drain, but the queue of other clients may stay.
-    return baseMs + (Math.max(latencyMs, expectedMs, highestMs, baseMs) - baseMs) * WRITE_MARGIN;
+    return baseMs + (Math.max(latencyMs, expectedMs, baseMs) - baseMs) * WRITE_MARGIN;
   }
 
   /** The time that a transaction should have left when it sends its first request. */
@@ -54,7 +54,7 @@ export class Lateness {
     const ms = Math.min(this.#estimateMs(waiter), waiter.timeoutMs * attempts);
     if (this.#window.state !== "limited") return ms;
     // A margin costs nothing only while other calls keep the store busy. Beyond that, it would reject a whole burst.
-    return Math.min(ms, this.#likelyMs(waiter) + alternatives / this.#estimator.drainRate);
+    return Math.min(ms, this.#likelyMs(waiter) + alternatives / this.#estimator.rate);
   }
 
   /**
@@ -75,16 +75,16 @@ export class Lateness {
    */
   isFutile(waiter: WaitingRequest, isShedding: boolean, now: number): boolean {
     const { flow, isStarted, startedAt, expiresAt } = waiter;
-    const { inFlight, latencyMs, sharedMs, baseMs } = this.#estimator;
+    const { inFlight, latencyMs, leastMs, baseMs } = this.#estimator;
     const { state, budget } = this.#window;
     if (state === "silent" || inFlight === 0 || expiresAt - startedAt + 1 < Math.max(baseMs, budget.ms)) {
       return false;
     }
     const leftMs = expiresAt - now;
     // Started work is at the head of the queue, so it is held only if it would be undetermined.
-    if (isStarted) return state === "limited" && flow.writesData && leftMs < sharedMs;
+    if (isStarted) return state === "limited" && flow.writesData && leftMs < leastMs;
     return (state === "limited" || isShedding) &&
-      leftMs < Math.min(Math.max(sharedMs, baseMs), latencyMs, flow.typicalMs);
+      leftMs < Math.min(Math.max(leastMs, baseMs), latencyMs, flow.typicalMs);
   }
 
   #laterRoundTrips({ work }: Operation): number {
@@ -93,21 +93,21 @@ export class Lateness {
 
   /** The time that a call needs under a limit, without a margin. */
   #likelyMs({ flow, request }: WaitingRequest): number {
-    const { expectedMs, scaledMs, sharedMs, baseMs, inFlight, drainRate } = this.#estimator;
-    if (flow.writesData) return Math.max(expectedMs, sharedMs);
-    const laterMs = Math.max(baseMs, Math.min(inFlight, this.#window.size) / drainRate);
+    const { expectedMs, scaledMs, baseMs, inFlight, rate } = this.#estimator;
+    if (flow.writesData) return expectedMs;
+    const laterMs = Math.max(baseMs, Math.min(inFlight, this.#window.size) / rate);
     return scaledMs + laterMs * this.#laterRoundTrips(request.operation);
   }
 
   #estimateMs({ request: { command, operation }, rank, isStarted }: WaitingRequest): number {
     const { state } = this.#window;
-    const { highestMs, latencyMs, baseMs, scaledMs } = this.#estimator;
+    const { latencyMs, baseMs, scaledMs } = this.#estimator;
     if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
     if (state !== "limited") {
       return command.cost.writesData ? this.writeMs : state === "queued" ? scaledMs : 0;
     }
     if (operation.work.isTransaction && !isStarted) return this.transactionMs;
-    return command.isWrite ? this.writeMs : Math.max(highestMs, baseMs);
+    return command.isWrite ? this.writeMs : baseMs;
   }
 }
 

@@ -82,7 +82,7 @@ export class Limit {
     const { ms: budgetMs } = this.#budget;
     const baseMs = this.#baseMs;
     // Unlike their bases, the distance gives the clients of a store the same queue to aim at.
-    const nearMs = Math.min(this.#estimator.distanceMs(), baseMs) + targetQueueMs(budgetMs);
+    const nearMs = Math.min(this.#estimator.distanceMs(), baseMs) + targetQueueMs(this.#budget.storeMs);
     const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }

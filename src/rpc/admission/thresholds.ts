@@ -7,6 +7,8 @@ export const NOISE = 1.15;
 export const HEADROOM = 1.3;
 /** A latency below this part of the budget is harmless. */
 export const NEGLIGIBLE = 0.04;
+/** A random count rarely exceeds its mean by this many standard deviations. */
+export const PEAK_DEVIATIONS = 2;
 /** How long the earlier behavior of a store counts. */
 export const MEMORY_BUDGETS = 8;
 /** How often the estimates are updated. */

@@ -51,7 +51,6 @@ export class Window {
   #excessAt = -Infinity;
   #queueAt = -Infinity;
   #openedAt = 0;
-  #openIntervals = 0;
   /** When the state was last confirmed, and when a request was last sent. */
   #confirmedAt = 0;
   #sentAt = 0;
@@ -92,20 +91,14 @@ export class Window {
     const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize, serialSize);
     if (inFlight < size) return -Infinity;
     const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
-    // The backlog of a silence could cause the next one, so for a budget, only responses make room for it.
-    if (this.hasBacklogOfSilence(waitingSince)) return this.#silence.endedAt + this.budget.ms + waitMs;
     // A wait that ends before the first response can arrive protects nothing.
     return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
   }
 
-  hasBacklogOfSilence(waitingSince: number): boolean {
-    return this.state === "open" && waitingSince < this.#silence.endedAt;
-  }
-
   /** Like `nextSendAt()`, for a window that is full of requests that may be waiting for a lock. */
   nextSendBesideLockWaitsAt(): number {
-    const { respondedAt, latencyMs, drainRate } = this.#estimator;
-    return Math.max(respondedAt + latencyMs, this.#sentAt + 1 / drainRate);
+    const { respondedAt, latencyMs, rate } = this.#estimator;
+    return Math.max(respondedAt + latencyMs, this.#sentAt + 1 / rate);
   }
 
   /** Whether a silent window sends a new request ahead of the waiters, which have less time left for a probe. */
@@ -132,7 +125,8 @@ export class Window {
   }
 
   onSent(attempt: Attempt, now: number): void {
-    if (!this.#silence.spares(attempt)) this.#sentAt = now;
+    // A spared request that has no room is a probe.
+    if (!this.#isSpared(attempt)) this.#sentAt = now;
     this.#silence.onSent(attempt);
   }
 
@@ -153,13 +147,15 @@ export class Window {
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
     this.#steady.interrupt();
-    if (!this.#silence.onTimeout(sample, now)) return;
+    // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
+    const isHiccup = this.state === "open" &&
+      sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
+    if (isHiccup || !this.#silence.onTimeout(sample, now)) return;
     this.#confirmedAt = now;
-    const { latencyMs, floorMs, hasSettled } = this.#estimator;
-    // A long latency that the distance does not explain, and that has never settled, is the queue of other clients.
-    const hasJoinedQueue = !hasSettled && latencyMs > floorMs + MAX_TARGET_MS;
-    // A store that had a queue is overloaded and not frozen.
-    if (!this.#hasQueue && !hasJoinedQueue) return;
+    const { latencyMs, floorMs, arrivals } = this.#estimator;
+    // A store that had a queue is overloaded and not frozen. A client that has joined that queue takes it for its base.
+    const hadQueue = this.#hasQueue || latencyMs > floorMs + MAX_TARGET_MS;
+    if (!hadQueue || !arrivals.isSurge) return;
     this.size = Math.max(1, this.#startLimit(now).size);
     this.#queueAt = now;
   }
@@ -167,8 +163,9 @@ export class Window {
   /** Adapts to new estimates. */
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
-    const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
+    const { latencyMs, baseMs, load, rate, usualRate } = this.#estimator;
     this.#variation.observe(this.#estimator, this.budget.ms, now);
+    if (this.#isCongested) this.#variation.peakRate = 0;
     this.#limit?.onInterval(now);
     const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
     if (isLivelocked) this.#queueAt = this.#excessAt = now;
@@ -183,10 +180,6 @@ export class Window {
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
     if (!isSteady && this.#isExcessive(backlog)) this.#excessAt = now;
-    this.#openIntervals = state === "open" && !this.#hasQueue ? this.#openIntervals + 1 : 0;
-    if (this.#openIntervals >= SETTLED_INTERVALS) {
-      this.#estimator.settledBaseMs = Math.min(settledBaseMs, baseMs);
-    }
     if (this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
       limit.drainIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
@@ -203,7 +196,7 @@ export class Window {
     if (state !== "open") this.#openedAt = now;
     if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
-    this.size = Math.max(grown, usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
+    this.size = Math.max(grown, this.#isCongested ? 0 : usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
@@ -238,7 +231,7 @@ export class Window {
   #isSpared(attempt: Attempt): boolean {
     const { flow } = this.#silence;
     if (flow === undefined || !this.#silence.spares(attempt)) return false;
-    if (this.#limit === undefined || !this.#hasQueue) return true;
+    if (this.#limit === undefined) return true;
     return this.#estimator.inFlight - (attempt.flow === flow ? 0 : flow.inFlight) < this.size;
   }
 
@@ -247,16 +240,24 @@ export class Window {
     return !this.#isLivelocked && !this.#lag.isFallingBehind && !this.#estimator.arrivals.isSurge;
   }
 
+  /**
+   * Whether there is evidence of a queue beyond a high latency. The usual rate and the peak rate then no longer count,
+   * because TiKV's batches of responses inflate them.
+   */
+  get #isCongested(): boolean {
+    return this.#lag.isFallingBehind || this.#estimator.isSaturated;
+  }
+
   /** The requests that the store can serve within the budget. */
   get #capacity(): number {
-    const { latencyMs, baseMs, drainRate } = this.#estimator;
+    const { latencyMs, baseMs, rate } = this.#estimator;
     const { ms: budgetMs } = this.budget;
     // Only the latency above the base grows with the load, so a larger load would have a higher rate.
     const scaledMs = budgetMs > baseMs
       ? latencyMs * (budgetMs - baseMs) / Math.max(0, latencyMs - baseMs)
       : 0;
     const ms = Math.min(Math.max(scaledMs, budgetMs), budgetMs * HEADROOM);
-    return Math.max(Math.max(this.#limit?.rate ?? 0, drainRate) * ms, MIN_OVERLOAD_REQUESTS);
+    return Math.max(Math.max(this.#limit?.rate ?? 0, rate) * ms, MIN_OVERLOAD_REQUESTS);
   }
 
   /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
@@ -274,6 +275,6 @@ const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
-const SETTLED_INTERVALS = 10;
+const HICCUP_ROUND_TRIPS = 4;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;

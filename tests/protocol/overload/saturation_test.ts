@@ -62,6 +62,21 @@ test(
   },
 );
 
+test("a large surge does not collapse a store that responds in batches", { timeout: 600_000 }, async () => {
+  const goodputs: number[] = [];
+  for (let seed = 1; seed <= 8; seed++) {
+    await withVirtualCluster(async (fixture) => {
+      const draw = new Draw(seed);
+      const client = await fixture.open({ timeoutMs: 2_000 });
+      shareCpu(fixture, draw);
+      const rate = draw.between(5, 9) * TRANSACTIONS_PER_SECOND;
+      const records = await offerLoad(fixture, [[rate, 6]], (index) => run(client, index));
+      goodputs.push(goodput(records, 3, 6) / TRANSACTIONS_PER_SECOND);
+    }, { stores: 1 });
+  }
+  assert.ok(Math.min(...goodputs) >= 0.8, `${goodputs}`);
+});
+
 function delay({ cluster }: VirtualCluster, method: "KvGet" | "KvPrewrite", drawMs: () => number): void {
   cluster.faults.add({ method }, {
     type: "delay",
