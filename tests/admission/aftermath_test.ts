@@ -93,6 +93,17 @@ for (let seed = 1; seed <= 4; seed++) {
   });
 }
 
+test("a store whose writes have always been slow keeps its goodput", SLOW, async () => {
+  const [capacity, from, to] = [200, 6_000, 18_000];
+  const light = sceneOf({
+    ...{ seed: 1, clients: [true], roundTripMs: 1, capacity, to },
+    disturbance: { kind: "slow writes", from: 0, to, delayMs: 400, slowdown: 1 },
+  }, { workload: "raw put", timeoutMs: 1_000, pace: { rate: capacity * 0.3 } });
+  const loads = light.loads.flatMap((load) => [load, { ...load, from, pace: { rate: capacity * 1.7 } }]);
+  const goodput = countOkInSecondHalf((await runScene({ ...light, loads }, true)).calls, to) / 9 / capacity;
+  assert.ok(goodput >= 0.8, `${goodput}`);
+});
+
 test("long transactions that start together do not keep timing out", SLOW, async () => {
   const goodputs: number[] = [];
   for (let seed = 1; seed <= 8; seed++) {

@@ -24,6 +24,8 @@ export class Estimator {
   intervalMs = 0;
   /** The mean of the flows' base latencies. It is 0 before the first response. */
   baseMs = 0;
+  /** The lowest base that has lasted for two round trips of an open window. */
+  settledBaseMs: number = Infinity;
   /** Whether the reads show that the latency of the writes is a queue. */
   isSaturated = false;
   /** Since when the window has been limited; `Infinity` while it is not. */
@@ -40,9 +42,14 @@ export class Estimator {
     this.distanceMs = distanceMs;
   }
 
+  /** Until then, the base may be the queue of an overload that this client has joined. */
+  get hasSettled(): boolean {
+    return this.settledBaseMs < Infinity;
+  }
+
   /** The latency that is known not to be a queue. */
   get floorMs(): number {
-    return Math.min(this.distanceMs(), this.baseMs);
+    return Math.min(this.hasSettled ? this.settledBaseMs : this.distanceMs(), this.baseMs);
   }
 
   /** The latency of a new request, if the requests in flight are all in the store's queue. */

@@ -38,9 +38,8 @@ export class Limit {
 
   /** The square root favors small windows, so that the shares of equal clients converge. */
   get size(): number {
-    const size = this.#isDraining
-      ? this.rate * (this.#baseMs + (this.#targetMs - this.#baseMs) * DRAINED_QUEUE)
-      : Math.max(this.rate * this.#targetMs, this.#varyingSize);
+    if (this.#isDraining) return this.rate * (this.#baseMs + (this.#targetMs - this.#baseMs) * DRAINED_QUEUE);
+    const size = Math.max(this.rate * this.#targetMs, this.#varyingSize);
     return size + Math.sqrt(size);
   }
 

@@ -34,7 +34,7 @@ export class TransactionProfile {
     this.#updatedAt = now;
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
     const excess = ++work.roundTrips - this.roundTrips;
-    this.roundTrips += excess * (excess > 0 ? FAST_GAIN : age);
+    this.roundTrips += excess * (excess > 0 ? FAST_GAIN : Math.max(SLOW_GAIN, age));
     this.elsewhereMs *= 1 - age;
     if (cost.writesData) this.elsewhereMs += (work.elsewhereMs - this.elsewhereMs) * FAST_GAIN;
   }
@@ -54,3 +54,4 @@ export class TransactionProfile {
 
 const FAST_GAIN = 1 / 4;
 const MEAN_GAIN = 1 / 8;
+const SLOW_GAIN = 1 / 256;

@@ -51,6 +51,7 @@ export class Window {
   #excessAt = -Infinity;
   #queueAt = -Infinity;
   #openedAt = 0;
+  #openIntervals = 0;
   /** When the state was last confirmed, and when a request was last sent. */
   #confirmedAt = 0;
   #sentAt = 0;
@@ -163,7 +164,7 @@ export class Window {
   /** Adapts to new estimates. */
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
-    const { latencyMs, baseMs, load, rate, usualRate } = this.#estimator;
+    const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
     this.#variation.observe(this.#estimator, this.budget.ms, now);
     if (this.#isCongested) this.#variation.peakRate = 0;
     this.#limit?.onInterval(now);
@@ -180,6 +181,10 @@ export class Window {
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
     if (!isSteady && this.#isExcessive(backlog)) this.#excessAt = now;
+    this.#openIntervals = state === "open" && !this.#hasQueue ? this.#openIntervals + 1 : 0;
+    if (this.#openIntervals >= SETTLED_INTERVALS) {
+      this.#estimator.settledBaseMs = Math.min(settledBaseMs, baseMs);
+    }
     if (this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
       limit.drainIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
@@ -275,6 +280,7 @@ const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
+const SETTLED_INTERVALS = 10;
 const HICCUP_ROUND_TRIPS = 4;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;
