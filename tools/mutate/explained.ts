@@ -284,7 +284,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "the minimum execution limit is 2 ms instead of 1 ms",
     file: "src/region/request.ts",
-    code: "maxExecutionMs: attemptTimesOutFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now)),",
+    code:
+      "const maxExecutionMs = attemptTimesOutFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now));",
     change: "1 → 2",
   },
   {
