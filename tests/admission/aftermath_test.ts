@@ -3,8 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk } from "./contract.ts";
-import { type Call, runScene } from "./run.ts";
+import { countOk, countOkInSecondHalf } from "./contract.ts";
+import { runScene } from "./run.ts";
 import { Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -24,10 +24,6 @@ function sceneOf(
       return { ...load, role: "main", client, from: 0, to, valueBytes: 20, callbackMs: 0 };
     }),
   };
-}
-
-function countOkInSecondHalf(calls: readonly Call[], to: number): number {
-  return countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to));
 }
 
 for (let seed = 1; seed <= 8; seed++) {

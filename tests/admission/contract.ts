@@ -122,6 +122,11 @@ export function countOk(calls: readonly Call[]): number {
   return calls.filter(({ outcome }) => outcome === "ok").length;
 }
 
+/** Counts the calls that succeeded in the second half of a load that ends at `to`. */
+export function countOkInSecondHalf(calls: readonly Call[], to: number): number {
+  return countOk(calls.filter(({ endedAt }) => endedAt > to / 2 && endedAt < to));
+}
+
 export function medianLatency(calls: readonly Call[]): number {
   return calls.map(latencyOf).sort((a, b) => a - b)[calls.length >> 1] ?? 0;
 }

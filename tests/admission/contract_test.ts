@@ -40,17 +40,21 @@ const REGRESSIONS = [
   150008,
   // Fewer calls of a frozen store's backlog completed than with admission control off.
   150257,
+  // The whole backlog was sent after a silence, and after a small limit whose requests had all timed out.
+  1071,
+  1120,
+  // The first burst of a distant client waited, although no response could arrive in that time.
+  1613,
+  2870,
 ];
-/** These break rules 4 and 5 at the start of the overload; see "Where it falls short" in the manual. */
-const KNOWN_MISSES = [5, 10];
+/** The rules that a scene still breaks at the start of its overload; see "Where it falls short" in the manual. */
+const KNOWN_MISSES: Record<number, number[]> = { 5: [4, 5], 10: [4, 5], 1120: [5] };
 
 for (const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...REGRESSIONS]) {
   const scene = drawScene(seed);
   test(`scene ${seed} (${scene.theme}) keeps the contract`, SLOW, async () => {
     const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
-    const breaches = findBreaches(comparison).filter(({ rule }) =>
-      !(KNOWN_MISSES.includes(seed) && (rule === 4 || rule === 5))
-    );
+    const breaches = findBreaches(comparison).filter(({ rule }) => !KNOWN_MISSES[seed]?.includes(rule));
     assert.deepEqual(breaches, [], `${JSON.stringify(breaches)}\n${describeComparison(comparison)}`);
   });
 }

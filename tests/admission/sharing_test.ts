@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk } from "./contract.ts";
+import { countOk, countOkInSecondHalf } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
 import { Draw, WORKLOADS } from "./scene.ts";
@@ -24,10 +24,8 @@ for (let seed = 1; seed <= 6; seed++) {
       { ...load, workload: "raw get", pace: { rate: capacity * draw.log(1.5, 3) } },
     ] as const;
     const scene = sceneOf({ seed, capacity, clients: [true], roundTripMs: draw.log(0.3, 5), loads });
-    const calls = (await runScene(scene, true)).calls.filter((call) =>
-      call.load === loads[0] && call.endedAt > load.to / 2 && call.endedAt < load.to
-    );
-    const share = countOk(calls) * requests / 4 / perTimeout;
+    const calls = (await runScene(scene, true)).calls.filter((call) => call.load === loads[0]);
+    const share = countOkInSecondHalf(calls, load.to) * requests / 4 / perTimeout;
     assert.ok(share >= 1 / 4, `${share}`);
   });
 

@@ -3,14 +3,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Work } from "../../src/async/operation/work.ts";
 import { ManualClock } from "../../src/playground/mod.ts";
 import { Budget } from "../../src/rpc/admission/budget.ts";
 import { Estimator } from "../../src/rpc/admission/estimator.ts";
 import { Flow, type Sample } from "../../src/rpc/admission/flow.ts";
+import { Lag } from "../../src/rpc/admission/lag.ts";
 import type { Attempt } from "../../src/rpc/admission/silence.ts";
 import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
+import { TransactionProfile } from "../../src/rpc/admission/transaction_profile.ts";
 import { Window } from "../../src/rpc/admission/window.ts";
-import { RawGet } from "../../src/rpc/commands/descriptors.ts";
+import { KvGet, RawGet } from "../../src/rpc/commands/descriptors.ts";
 
 function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
   const estimator = new Estimator(() => 0);
@@ -47,6 +50,34 @@ test("bursts with idle time between them are not a steady state", () => {
   const estimator = Object.assign(new Estimator(() => 0), { intervalMs: 30_000, latencyMs: 100 });
   for (let burst = 0; burst < 3; burst++) steady.observe(estimator, 1_000, 1_000);
   assert.equal(steady.matches(1_000, 100), false);
+});
+
+test("the first request of a transaction does not make the earlier ones look shorter", () => {
+  const profile = new TransactionProfile();
+  const run = (startedAt: number, roundTrips: number): void => {
+    const work = new Work({ startedAt, at: startedAt + 1_000 });
+    for (let count = 0; count < roundTrips; count++) {
+      work.idleSince = startedAt;
+      profile.onRequest(work, KvGet, 1, startedAt);
+    }
+  };
+  for (let count = 0; count < 20; count++) run(0, 4);
+  run(500, 1);
+  assert.equal(Math.round(profile.roundTrips), 4);
+  run(2_000, 1);
+  assert.equal(profile.roundTrips, 1);
+});
+
+test("a store that has fallen behind stays so while its requests in flight increase", () => {
+  const lag = new Lag();
+  const observe = (inFlight: number, load: number, keepsUp: boolean): boolean => {
+    const estimates = { inFlight, load, latencyMs: load, rate: 1, usualRate: 1 };
+    lag.observe(Object.assign(new Estimator(() => 0), estimates), keepsUp, 1_000, 0);
+    return lag.isFallingBehind;
+  };
+  assert.deepEqual([100, 150, 200].map((load) => observe(2 * load, load, false)), [false, false, true]);
+  assert.equal(observe(500, 200, true), true);
+  assert.equal(observe(200, 200, true), false);
 });
 
 test("a full window of the minimum size can become silent", () => {

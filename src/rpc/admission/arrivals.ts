@@ -52,7 +52,11 @@ export class Arrivals {
     const proof = Math.min(intervalMs / Math.min(this.#periodMs / 2, PROOF_MS), 1 / INTERVALS_PER_ROUND_TRIP);
     const provenRate = remembered + this.#servedCallRate * proof;
     this.#sustainedCallRate = Math.max(remembered, Math.min(this.#servedCallRate, provenRate));
-    if (this.callRate <= this.#sustainedCallRate * NOISE) this.#excess = 0;
+    if (this.callRate <= this.#sustainedCallRate * NOISE) this.endSurge();
+  }
+
+  endSurge(): void {
+    this.#excess = 0;
   }
 
   /** The standard deviation of a Poisson count is its square root. */

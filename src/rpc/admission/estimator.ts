@@ -42,14 +42,9 @@ export class Estimator {
     this.distanceMs = distanceMs;
   }
 
-  /** Until then, the base may be the queue of an overload that this client has joined. */
-  get hasSettled(): boolean {
-    return this.settledBaseMs < Infinity;
-  }
-
-  /** The latency that is known not to be a queue. */
+  /** The latency that is known not to be a queue. An unsettled base may be that of an overload that this client joined. */
   get floorMs(): number {
-    return Math.min(this.hasSettled ? this.settledBaseMs : this.distanceMs(), this.baseMs);
+    return Math.min(this.settledBaseMs < Infinity ? this.settledBaseMs : this.distanceMs(), this.baseMs);
   }
 
   /** The latency of a new request, if the requests in flight are all in the store's queue. */

@@ -25,6 +25,9 @@ export class Flow implements Measurement {
   latencyMs = 0;
   load = 0;
   sentAt = 0;
+  /** The part of `load` that belonged to this flow, and the rate that follows from that part alone. */
+  share = 1;
+  ownRate = 0;
   /** The load of the request that was served last, and the part of that load that was served before it. */
   lastLoad = 0;
   provenLoad = 0;
@@ -38,6 +41,7 @@ export class Flow implements Measurement {
   #idleMs = 0;
   #latencySumMs = 0;
   #loadSum = 0;
+  #ownLoadSum = 0;
   #sentAtSum = 0;
   #sequence = 0;
   /** The pending requests up to this sequence number are stragglers. */
@@ -94,6 +98,7 @@ export class Flow implements Measurement {
     this.provenLoad = load * Math.min(1, servedShare);
     this.lastLoad = load * Math.min(1, servedShare * allowance);
     this.#loadSum += this.lastLoad;
+    this.#ownLoadSum += this.lastLoad * (flowLoad / load);
     this.#sentAtSum += sentAt;
     const gain = this.totalServed === 1 ? 1 : Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
     this.#typicalLogMs += (Math.log(latencyMs) - this.#typicalLogMs) * gain;
@@ -120,6 +125,8 @@ export class Flow implements Measurement {
     this.latencyMs = this.#latencySumMs / this.served;
     this.load = this.#loadSum / this.served;
     this.sentAt = this.#sentAtSum / this.served;
+    this.share = this.#ownLoadSum / this.#loadSum;
+    this.ownRate = this.#ownLoadSum / this.#latencySumMs;
   }
 
   /** How long its requests have waited without any being served. */
@@ -142,6 +149,7 @@ export class Flow implements Measurement {
     this.served =
       this.#latencySumMs =
       this.#loadSum =
+      this.#ownLoadSum =
       this.#sentAtSum =
         0;
     this.peak = this.inFlight;

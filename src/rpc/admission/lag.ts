@@ -26,17 +26,24 @@ export class Lag {
       ? this.#growingIntervals + 1
       : 0;
     this.#latencyMs = latencyMs;
-    this.#hasGrown = !keepsUp && (this.#hasGrown || this.#growingIntervals >= GROWING_INTERVALS);
+    // A late batch of responses can raise the base for an interval, although the queue still grows.
+    if (keepsUp) this.#hasGrown &&= isFilling(estimator);
+    else this.#hasGrown ||= this.#growingIntervals >= GROWING_INTERVALS;
     // A store that serves out of order is too noisy to show a steady growth.
     if (keepsUp || latencyMs * NOISE < budgetMs) this.#keptUpAt = now;
     this.#isNearBudget = now - this.#keptUpAt > budgetMs * BEHIND_BUDGETS;
   }
 }
 
-/** Whether more requests arrive than are served. Only in a queue does the load explain their latency meanwhile. */
-function isGrowing({ inFlight, load, rate, usualRate }: Estimator): boolean {
-  return inFlight > load * NOISE + PEAK_DEVIATIONS * Math.sqrt(load) && rate < usualRate * HEADROOM &&
-    usualRate < rate * HEADROOM;
+/** Whether more requests arrive than are served. */
+function isFilling({ inFlight, load }: Estimator): boolean {
+  return inFlight > load * NOISE + PEAK_DEVIATIONS * Math.sqrt(load);
+}
+
+/** Only in a queue does the load explain the latency while the requests in flight increase. */
+function isGrowing(estimator: Estimator): boolean {
+  const { rate, usualRate } = estimator;
+  return isFilling(estimator) && rate < usualRate * HEADROOM && usualRate < rate * HEADROOM;
 }
 
 const GROWING_INTERVALS = 3;

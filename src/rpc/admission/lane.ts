@@ -179,7 +179,8 @@ export class Lane implements Outlet<WaitingRequest> {
     estimator.arrivals.onRequest(isNewCall, window.budget.ms * this.#transactions.weightedRoundTrips, now);
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
-    const isLate = command.cost.writesData && now + this.lateness.writeMs > earlierDeadline(operation).at;
+    const isLate = command.cost.writesData &&
+      this.lateness.holdsWrite(attempt.flow, earlierDeadline(operation).at - now);
     const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
       (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(rank), now));

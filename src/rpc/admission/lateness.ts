@@ -4,8 +4,10 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { Estimator } from "./estimator.ts";
+import type { Flow } from "./flow.ts";
 import { RANKS, type Waiter } from "./queue.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS } from "./silence.ts";
+import { HEADROOM, MIN_OPEN_SIZE } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
 import type { Window } from "./window.ts";
 
@@ -33,6 +35,11 @@ export class Lateness {
     if (state === "queued") return inFlight < MIN_OVERLOAD_REQUESTS ? 0 : Math.max(scaledMs, leastMs);
     // The other estimates fall as this client's requests drain, but the queue of other clients may stay.
     return baseMs + (Math.max(latencyMs, expectedMs, baseMs) - baseMs) * WRITE_MARGIN;
+  }
+
+  /** Whether a new write must wait, even if the window has room. */
+  holdsWrite(flow: Flow, leftMs: number): boolean {
+    return leftMs < this.writeMs || this.#hasTooManyWrites(flow, leftMs);
   }
 
   /** The time that a transaction should have left when it sends its first request. */
@@ -77,14 +84,28 @@ export class Lateness {
     const { flow, isStarted, startedAt, expiresAt } = waiter;
     const { inFlight, latencyMs, leastMs, baseMs } = this.#estimator;
     const { state, budget } = this.#window;
+    const leftMs = expiresAt - now;
+    if (flow.writesData && this.#hasTooManyWrites(flow, leftMs)) return true;
     if (state === "silent" || inFlight === 0 || expiresAt - startedAt + 1 < Math.max(baseMs, budget.ms)) {
       return false;
     }
-    const leftMs = expiresAt - now;
     // Started work is at the head of the queue, so it is held only if it would be undetermined.
     if (isStarted) return state === "limited" && flow.writesData && leftMs < leastMs;
     return (state === "limited" || isShedding) &&
       leftMs < Math.min(Math.max(leastMs, baseMs), latencyMs, flow.typicalMs);
+  }
+
+  /**
+   * The lane's rate holds only for the mix of requests that was measured. A burst of transactions replaces its reads
+   * with writes, which TiKV serves much more slowly, so only the writes' own rate shows how many fit.
+   */
+  #hasTooManyWrites({ inFlight, share, ownRate }: Flow, leftMs: number): boolean {
+    const { state, budget } = this.#window;
+    if (state === "open" || state === "silent") return false;
+    // Without a limit, a small change is more likely to be the peak of a varying latency.
+    const hasMixChanged = inFlight > this.#estimator.inFlight * share * (state === "limited" ? 1 : HEADROOM);
+    return hasMixChanged &&
+      inFlight >= Math.max(MIN_OPEN_SIZE, ownRate * Math.min(leftMs / WRITE_MARGIN, budget.ms));
   }
 
   #laterRoundTrips({ work }: Operation): number {

@@ -40,7 +40,9 @@ export class Limit {
   get size(): number {
     if (this.#isDraining) return this.rate * (this.#baseMs + (this.#targetMs - this.#baseMs) * DRAINED_QUEUE);
     const size = Math.max(this.rate * this.#targetMs, this.#varyingSize);
-    return size + Math.sqrt(size);
+    // On a distant link, the target leaves little time for the queue that the square roots of all clients add.
+    const spare = this.rate * Math.max(0, this.#budget.ms - this.#targetMs) * SPARE_SHARE;
+    return size + Math.min(Math.sqrt(size), spare + 1 / 2);
   }
 
   onInterval(now: number): void {
@@ -131,6 +133,7 @@ function targetQueueMs(budgetMs: number): number {
 }
 
 const TARGET = 0.22;
+const SPARE_SHARE = 1 / 8;
 const DRAINED_QUEUE = 0.4;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;

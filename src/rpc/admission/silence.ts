@@ -18,8 +18,8 @@ export interface Attempt {
 export class Silence {
   /** The flow that is silent now. */
   flow: Flow | undefined;
+  endedAt: number = -Infinity;
   readonly #budget: Budget;
-  #endedAt = -Infinity;
   /** When the latest request that timed out was sent. */
   #sentAt = 0;
   /** The longest timeout that was too short in this silence. */
@@ -55,17 +55,17 @@ export class Silence {
   }
 
   /** Records a timeout of a request that is not a straggler. Returns whether that starts or confirms a silence. */
-  onTimeout(attempt: Sample & Attempt, now: number): boolean {
+  onTimeout(attempt: Sample & Attempt, isLimited: boolean, now: number): boolean {
     const { flow, sentAt, timeoutMs } = attempt;
     const { ms: budgetMs } = this.#budget;
     const hadTime = now - sentAt >= Math.max(budgetMs / HEADROOM, flow.latencyMs);
-    if (!hadTime || now - flow.servedAt < budgetMs * SILENT_SHARE || sentAt < this.#endedAt) return false;
+    if (!hadTime || now - flow.servedAt < budgetMs * SILENT_SHARE || sentAt < this.endedAt) return false;
     this.#sentAt = sentAt;
     this.#timeoutMs = Math.max(timeoutMs, this.flow === undefined ? 0 : this.#timeoutMs);
     if (this.flow === undefined) this.#kinds.clear();
     this.#addKind(attempt);
-    // This request counts too, or a window of the minimum size could never become silent.
-    if (flow.inFlight + 1 < MIN_OVERLOAD_REQUESTS) return false;
+    // This request counts too, or a window of the minimum size could never become silent. A limit can be even smaller.
+    if (!isLimited && flow.inFlight + 1 < MIN_OVERLOAD_REQUESTS) return false;
     this.flow = flow;
     return true;
   }
@@ -75,7 +75,7 @@ export class Silence {
     if (this.flow === undefined) return false;
     if (flow !== this.flow && this.#hasOvertaken(sentAt, now - sentAt)) return false;
     this.flow = undefined;
-    this.#endedAt = now;
+    this.endedAt = now;
     return true;
   }
 

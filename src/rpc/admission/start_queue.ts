@@ -5,11 +5,12 @@
 
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
-import type { Lane } from "./lane.ts";
+import type { Lane, LaneDeps } from "./lane.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
+import { NEGLIGIBLE } from "./thresholds.ts";
 import { WaitingCall } from "./waiting_call.ts";
 
-export interface StartQueueDeps extends QueueDeps {
+export interface StartQueueDeps extends QueueDeps, Pick<LaneDeps, "distanceMs"> {
   /** Whether the write lanes of all known stores match. */
   readonly isEveryLane: (matches: (lane: Lane) => boolean) => boolean;
   readonly transactionMs: () => number;
@@ -34,6 +35,8 @@ export class StartQueue implements Outlet<WaitingCall> {
   /** Returns a promise if the transaction must wait. */
   enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined {
     if (!this.#deps.isEveryLane(this.#isOverloaded)) return undefined;
+    // A distant transaction would arrive long after the room that started it, and waste its time in the lane.
+    if (this.#deps.distanceMs() > (deadline.at - deadline.startedAt) * NEGLIGIBLE) return undefined;
     if (this.queue.length === 0) this.#credit = 0;
     return new WaitingCall("transaction", deadline, priority).waitIn(this.queue, this.#deps.clock.now());
   }

@@ -13,6 +13,8 @@ export class TransactionProfile {
   /** The base latency of their mean request as a part of the lane's. It is below 1 if only writes are slow. */
   #weight = 1;
   #updatedAt = 0;
+  /** When a transaction last needed that many round trips. */
+  #confirmedAt = 0;
 
   /** How many times the lane's latency their requests take together. */
   get weightedRoundTrips(): number {
@@ -26,15 +28,16 @@ export class TransactionProfile {
     work.idleSince = undefined;
     // A transaction without a timeout may stay open for hours.
     if (work.deadline === undefined || work.deadline.at === Infinity) return;
-    // However few transactions follow a long one, it is forgotten in about their timeout.
-    const age = Math.min(
-      1,
-      (now - this.#updatedAt) / Math.max(work.deadline.at - work.deadline.startedAt, 1),
-    );
+    // However few transactions follow a long one, it is forgotten in about twice their timeout.
+    const timeoutMs = Math.max(work.deadline.at - work.deadline.startedAt, 1);
+    const age = Math.min(1, (now - this.#updatedAt) / timeoutMs);
     this.#updatedAt = now;
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
     const excess = ++work.roundTrips - this.roundTrips;
-    this.roundTrips += excess * (excess > 0 ? FAST_GAIN : Math.max(SLOW_GAIN, age));
+    if (excess >= 0) this.#confirmedAt = now;
+    // The first requests of transactions that run in step do not show that they have become shorter.
+    const fallGain = now - this.#confirmedAt < timeoutMs ? SLOW_GAIN : Math.max(SLOW_GAIN, age);
+    this.roundTrips += excess * (excess > 0 ? FAST_GAIN : fallGain);
     this.elsewhereMs *= 1 - age;
     if (cost.writesData) this.elsewhereMs += (work.elsewhereMs - this.elsewhereMs) * FAST_GAIN;
   }

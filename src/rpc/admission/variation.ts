@@ -16,8 +16,16 @@ export class Variation {
   /** The intervals of the last round trip, oldest first. */
   readonly #intervals: Pick<Estimator, "latencyMs" | "load">[] = [];
 
-  /** Records an interval. */
-  observe({ latencyMs, load, rate, intervalMs }: Estimator, budgetMs: number, now: number): void {
+  /**
+   * Records an interval.
+   * @param isCongested whether there is other evidence of a queue
+   */
+  observe(
+    { latencyMs, load, rate, intervalMs }: Estimator,
+    isCongested: boolean,
+    budgetMs: number,
+    now: number,
+  ): void {
     const negligibleMs = budgetMs * NEGLIGIBLE;
     const memoryMs = budgetMs * MEMORY_BUDGETS;
     // One fast response of an idle store says little about the rate that it can sustain.
@@ -28,6 +36,6 @@ export class Variation {
       if (latencyMs < (explainedMs - negligibleMs) * FALL_RATIO) this.#fellAt = now;
     }
     if (this.#intervals.push({ latencyMs, load }) > INTERVALS_PER_ROUND_TRIP) this.#intervals.shift();
-    this.peakRate = now - this.#fellAt < memoryMs ? this.#highestRate : 0;
+    this.peakRate = !isCongested && now - this.#fellAt < memoryMs ? this.#highestRate : 0;
   }
 }

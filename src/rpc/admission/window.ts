@@ -4,13 +4,14 @@
 
 import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
+import { burstWaitMs } from "./burst.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
 import { Lag } from "./lag.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { HEADROOM, isQueued, NEGLIGIBLE } from "./thresholds.ts";
+import { HEADROOM, isQueued, MIN_OPEN_SIZE } from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
@@ -72,7 +73,7 @@ export class Window {
    * @param timeLeftMs the time that the request's call has for this round trip
    */
   nextSendAt(attempt: Attempt, waitingSince: number, timeLeftMs: number): number {
-    const { inFlight, latencyMs, respondedAt } = this.#estimator;
+    const { inFlight } = this.#estimator;
     const { state } = this;
     if (state === "silent") {
       return this.#isSpared(attempt)
@@ -82,18 +83,21 @@ export class Window {
     if (inFlight < this.size) return -Infinity;
     if (state !== "open") return Infinity;
     if (this.#isUsual) return -Infinity;
-    // A burst waits for the first responses, which costs a round trip. The longer that is, the more is risked.
-    // Once it has waited for one, the responses decide.
-    const burstSize = waitingSince < respondedAt
-      ? 0
-      : Math.min(latencyMs * USUAL_RATE, this.budget.ms * LOWEST_RATE);
-    // Even one at a time, a fast store serves this many in a small part of the budget.
-    const serialSize = latencyMs > 0 ? Math.sqrt(this.budget.ms / latencyMs) : 0;
-    const size = Math.max(this.size, MIN_OPEN_SIZE, burstSize, serialSize);
-    if (inFlight < size) return -Infinity;
-    const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
-    // A wait that ends before the first response can arrive protects nothing.
-    return waitMs < latencyMs ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
+    const { latencyMs, floorMs } = this.#estimator;
+    const { ms: budgetMs } = this.budget;
+    const waitMs = burstWaitMs(this.#estimator, {
+      provenSize: this.size,
+      budgetMs,
+      waitingSince,
+      timeLeftMs,
+    });
+    const burstAt = waitMs === 0 ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
+    // If the store is still slow after a silence, the whole backlog would cause the next one. It therefore waits for
+    // responses as long as it has time for a whole attempt.
+    const isRecovering = waitingSince < this.#silence.endedAt + QUIET_MS &&
+      isQueued(latencyMs, 2 * floorMs, budgetMs);
+    if (!isRecovering || inFlight < MIN_OVERLOAD_REQUESTS) return burstAt;
+    return Math.max(burstAt, waitingSince + timeLeftMs - attempt.timeoutMs);
   }
 
   /** Like `nextSendAt()`, for a window that is full of requests that may be waiting for a lock. */
@@ -151,7 +155,7 @@ export class Window {
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
       sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
-    if (isHiccup || !this.#silence.onTimeout(sample, now)) return;
+    if (isHiccup || !this.#silence.onTimeout(sample, this.#limit !== undefined, now)) return;
     this.#confirmedAt = now;
     const { latencyMs, floorMs, arrivals } = this.#estimator;
     // A store that had a queue is overloaded and not frozen. A client that has joined that queue takes it for its base.
@@ -165,8 +169,8 @@ export class Window {
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
     const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
-    this.#variation.observe(this.#estimator, this.budget.ms, now);
-    if (this.#isCongested) this.#variation.peakRate = 0;
+    this.#variation.observe(this.#estimator, this.#isCongested, this.budget.ms, now);
+    this.#endUnusedLimit(backlog);
     this.#limit?.onInterval(now);
     const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
     if (isLivelocked) this.#queueAt = this.#excessAt = now;
@@ -202,6 +206,14 @@ export class Window {
     if (state !== "silent") this.#confirmedAt = now;
     const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
     this.size = Math.max(grown, this.#isCongested ? 0 : usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
+  }
+
+  /** A limit that outlasted its overload would take the next rise in latency for more of the same. */
+  #endUnusedLimit({ pending, demand }: Backlog): void {
+    const { inFlight, arrivals } = this.#estimator;
+    if (this.#limit === undefined || pending > inFlight || inFlight + demand >= this.size) return;
+    this.#endLimit();
+    arrivals.endSurge();
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
@@ -273,10 +285,6 @@ export class Window {
   }
 }
 
-const MIN_OPEN_SIZE = 32;
-/** Requests per millisecond. */
-const USUAL_RATE = 4;
-const LOWEST_RATE = 0.05;
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;

@@ -77,6 +77,34 @@ test("a large surge does not collapse a store that responds in batches", { timeo
   assert.ok(Math.min(...goodputs) >= 0.8, `${goodputs}`);
 });
 
+for (let seed = 1; seed <= 6; seed++) {
+  test(
+    `the fast reads of a burst do not admit too many writes (seed ${seed})`,
+    { timeout: 600_000 },
+    async () => {
+      await withVirtualCluster(async (fixture) => {
+        const { clock } = fixture;
+        const draw = new Draw(seed);
+        const client = await fixture.open({ timeoutMs: 2_000 });
+        for (const [method, cost] of [["KvGet", draw.log(0.05, 0.25)], ["KvPrewrite", 1]] as const) {
+          let freeAt = 0;
+          delay(fixture, method, () => {
+            freeAt = Math.max(freeAt, clock.now()) + cost * 1_000 / TRANSACTIONS_PER_SECOND;
+            return freeAt - clock.now();
+          });
+        }
+        const before = await offerLoad(fixture, [[draw.log(10, 100), 2]], (index) => run(client, index));
+        const rate = draw.log(600, 1_000) / 0.01;
+        const outcomes = countOutcomes(
+          await offerLoad(fixture, [[rate, 0.01]], (index) => run(client, before.length + index)),
+        );
+        assert.equal(outcomes["undetermined"], undefined);
+        assert.ok((outcomes["ok"] ?? 0) >= 0.8 * 2 * TRANSACTIONS_PER_SECOND, JSON.stringify(outcomes));
+      }, { stores: 1 });
+    },
+  );
+}
+
 function delay({ cluster }: VirtualCluster, method: "KvGet" | "KvPrewrite", drawMs: () => number): void {
   cluster.faults.add({ method }, {
     type: "delay",
