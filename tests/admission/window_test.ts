@@ -101,6 +101,14 @@ test("a response that overtakes a burst does not prove that the store can serve 
   assert.equal(window.size, 4);
 });
 
+test("a backlog without any timeout waits for responses after a silence", () => {
+  const { estimator, window, request } = windowWith(32);
+  window.onTimeout(request, 1_000);
+  window.onResponse(request, 1_500);
+  estimator.latencyMs = 500;
+  assert.equal(window.nextSendAt({ ...request, timeoutMs: Infinity }, 1_500, Infinity), Infinity);
+});
+
 test("a silence sends one request to each of a few other regions", () => {
   const { window, request } = windowWith(32);
   window.onTimeout(request, 1_000);

@@ -96,7 +96,7 @@ export class Window {
     // responses as long as it has time for a whole attempt.
     const isRecovering = waitingSince < this.#silence.endedAt + QUIET_MS &&
       isQueued(latencyMs, 2 * floorMs, budgetMs);
-    if (!isRecovering || inFlight < MIN_OVERLOAD_REQUESTS) return burstAt;
+    if (!isRecovering || inFlight < MIN_OVERLOAD_REQUESTS || timeLeftMs <= attempt.timeoutMs) return burstAt;
     return Math.max(burstAt, waitingSince + timeLeftMs - attempt.timeoutMs);
   }
 
