@@ -5,20 +5,22 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOutcomes, offerLoad } from "../helpers/offered_load.ts";
 import { withVirtualCluster } from "../helpers/virtual_cluster.ts";
-import { countOk, countOkInSecondHalf } from "./contract.ts";
+import { countOk, countOkInSecondHalf, findBreaches } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
-import { runScene } from "./run.ts";
+import { type Run, runScene } from "./run.ts";
 import { ATTEMPT_TIMEOUT_MS, Draw, type Scene, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
 
 /** Checks rule 1 for the calls that start after `from`. */
 async function assertNoHarm(scene: Scene, from = 0): Promise<void> {
-  const [on = [], off = []] = [await runScene(scene, true), await runScene(scene, false)].map(({ calls }) =>
-    calls.filter(({ startedAt }) => startedAt >= from)
-  );
-  const expected = countOk(off) === off.length ? on.length : 0.95 * countOk(off);
-  assert.ok(countOk(on) > 0 && countOk(on) >= expected, `${countOk(on)} against ${countOk(off)} when off`);
+  const runFrom = async (isOn: boolean): Promise<Run> => {
+    const run = await runScene(scene, isOn);
+    return { ...run, calls: run.calls.filter(({ startedAt }) => startedAt >= from) };
+  };
+  const comparison = { scene, on: await runFrom(true), off: await runFrom(false) };
+  assert.ok(countOk(comparison.on.calls) > 0);
+  assert.deepEqual(findBreaches(comparison).filter(({ rule }) => rule === 1), []);
 }
 
 for (let seed = 1; seed <= 6; seed++) {
