@@ -58,6 +58,11 @@ export class BaseLatency {
     this.#previousRate = load / latencyMs;
   }
 
+  /** Lets the next `observe()` follow the latency up to about a peak that the load has not caused. */
+  includePeak(peakMs: number): void {
+    this.ms = Math.max(this.ms, peakMs * HEADROOM);
+  }
+
   mark(): void {
     this.#lowestMs = Infinity;
   }

@@ -32,6 +32,8 @@ export class Estimator {
   limitedAt: number = Infinity;
   /** When the store last responded, even with an error. */
   respondedAt: number = -Infinity;
+  /** The latest `Peaks.fellAt` of any flow. */
+  fellAt: number = -Infinity;
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
   #startedAt = -Infinity;
@@ -125,7 +127,11 @@ export class Estimator {
         flow.load ||= 1;
         this.isSaturated = true;
       }
-      if (flow.served > 0) flow.base.observe(flow, this, !isSaturated && flow.sentAt <= this.limitedAt);
+      if (flow.served === 0) continue;
+      flow.peaks.observe(flow, budgetMs, now);
+      this.fellAt = Math.max(this.fellAt, flow.peaks.fellAt);
+      if (!isSaturated) flow.base.includePeak(flow.peaks.recurringMs(this.inFlight));
+      flow.base.observe(flow, this, !isSaturated && flow.sentAt <= this.limitedAt);
     }
   }
 

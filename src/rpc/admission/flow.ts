@@ -2,6 +2,7 @@
 // The requests that share one of a store's queues.
 
 import { BaseLatency, type Measurement } from "./base_latency.ts";
+import { Peaks } from "./peaks.ts";
 
 /**
  * TiKV serves a queue only roughly in order: under load, a new request can overtake hundreds of others. A request
@@ -12,6 +13,7 @@ export class Flow implements Measurement {
   readonly hasLockWaits: boolean;
   readonly writesData: boolean;
   readonly base: BaseLatency = new BaseLatency();
+  readonly peaks: Peaks = new Peaks();
   /** The pending requests, without the stragglers. */
   inFlight = 0;
   /** For writes of data, the other writes. Lock requests on one key overtake nothing, but commits overtake them. */

@@ -6,15 +6,11 @@ import { HEADROOM, NOISE, PEAK_DEVIATIONS } from "./thresholds.ts";
 
 export class Lag {
   /** Stays set until the store keeps up again. */
-  #hasGrown = false;
-  #isNearBudget = false;
-  #keptUpAt = 0;
+  isFallingBehind = false;
+  /** Since when a queue has been filling. */
+  #fillingSince = Infinity;
   #growingIntervals = 0;
   #latencyMs = 0;
-
-  get isFallingBehind(): boolean {
-    return this.#hasGrown || this.#isNearBudget;
-  }
 
   /**
    * Records an interval.
@@ -26,12 +22,13 @@ export class Lag {
       ? this.#growingIntervals + 1
       : 0;
     this.#latencyMs = latencyMs;
+    // A store that serves out of order is too noisy to show a steady growth. However, a latency step that calls survive
+    // raises the requests in flight for less than a budget.
+    if (keepsUp || !isFilling(estimator)) this.#fillingSince = now;
+    const hasGrown = this.#growingIntervals >= GROWING_INTERVALS || now - this.#fillingSince > budgetMs;
     // A late batch of responses can raise the base for an interval, although the queue still grows.
-    if (keepsUp) this.#hasGrown &&= isFilling(estimator);
-    else this.#hasGrown ||= this.#growingIntervals >= GROWING_INTERVALS;
-    // A store that serves out of order is too noisy to show a steady growth.
-    if (keepsUp || latencyMs * NOISE < budgetMs) this.#keptUpAt = now;
-    this.#isNearBudget = now - this.#keptUpAt > budgetMs * BEHIND_BUDGETS;
+    if (keepsUp) this.isFallingBehind &&= isFilling(estimator);
+    else this.isFallingBehind ||= hasGrown;
   }
 }
 
@@ -47,4 +44,3 @@ function isGrowing(estimator: Estimator): boolean {
 }
 
 const GROWING_INTERVALS = 3;
-const BEHIND_BUDGETS = 2;

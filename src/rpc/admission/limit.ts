@@ -4,8 +4,8 @@
 
 import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
-import { HEADROOM, NOISE } from "./thresholds.ts";
-import { FALL_RATIO, type Variation } from "./variation.ts";
+import { FALL_RATIO, HEADROOM, NOISE } from "./thresholds.ts";
+import type { Variation } from "./variation.ts";
 
 /** Above the longest usual round trip. */
 export const MAX_TARGET_MS = 600;

@@ -4,8 +4,7 @@
 
 import type { Work } from "../../async/operation/work.ts";
 import { MIN_OVERLOAD_REQUESTS } from "./silence.ts";
-import { HEADROOM } from "./thresholds.ts";
-import { FALL_RATIO } from "./variation.ts";
+import { FALL_RATIO, HEADROOM } from "./thresholds.ts";
 
 /** A store that is only slow looks the same, so it requires that no call succeeds. A limit then has nothing to lose. */
 export class Livelock {

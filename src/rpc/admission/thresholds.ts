@@ -5,6 +5,8 @@
 export const NOISE = 1.15;
 /** Values within this factor are near each other. */
 export const HEADROOM = 1.3;
+/** A fall to this part of a latency is more than noise. */
+export const FALL_RATIO = 0.6;
 /** A latency below this part of the budget is harmless. */
 export const NEGLIGIBLE = 0.04;
 /** A random count rarely exceeds its mean by this many standard deviations. */

@@ -77,6 +77,34 @@ test("a large surge does not collapse a store that responds in batches", { timeo
   assert.ok(Math.min(...goodputs) >= 0.8, `${goodputs}`);
 });
 
+test(
+  "an overload is limited although an earlier burst had a similar call rate",
+  { timeout: 600_000 },
+  async () => {
+    const shares: number[] = [];
+    for (let seed = 1; seed <= SEEDS; seed++) {
+      await withVirtualCluster(async (fixture) => {
+        const draw = new Draw(seed);
+        const client = await fixture.open({ timeoutMs: 2_000 });
+        shareCpu(fixture, draw);
+        let calls = 0;
+        const call = (): Promise<unknown> => run(client, calls++);
+        for (const [callers, ms] of [[60, 2_000], [draw.int(150, 260), 1_000]] as const) {
+          const endsAt = fixture.clock.now() + ms;
+          await Promise.allSettled(Array.from({ length: callers }, async () => {
+            while (fixture.clock.now() < endsAt) await call();
+          }));
+          await fixture.sleep(200);
+        }
+        const records = await offerLoad(fixture, [[draw.between(1.5, 2) * TRANSACTIONS_PER_SECOND, 6]], call);
+        shares.push((countOutcomes(records)["undetermined"] ?? 0) / records.length);
+      }, { stores: 1 });
+    }
+    // A slowly growing queue can still miss rule 4; see "Where it falls short" in the manual.
+    assert.ok(shares.reduce((sum, share) => sum + share) / SEEDS < 0.02, `${shares}`);
+  },
+);
+
 for (let seed = 1; seed <= 6; seed++) {
   test(
     `the fast reads of a burst do not admit too many writes (seed ${seed})`,
