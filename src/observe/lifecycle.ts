@@ -172,10 +172,10 @@ class PublicCall {
     const client = this.#client;
     let response: R | undefined;
     try {
-      const queue = client.settings.admissionControl && this.#queue?.mustWait(this.#priority) === true
-        ? this.#queue
+      const queue = client.settings.admissionControl && this.#queue()?.mustWait(this.#priority) === true
+        ? this.#queue()
         : undefined;
-      const delay = queue === undefined ? this.#pacer?.enter() : undefined;
+      const delay = queue === undefined ? this.#pacer()?.enter() : undefined;
       if (delay !== undefined) await delay;
       const deadline = this.#startTimeout();
       // Wait before the operation exists, which saves memory for each of many waiting calls.
@@ -214,8 +214,8 @@ class PublicCall {
   }
 
   /** What delays the call if it is the excess of a burst. */
-  get #pacer(): Pick<BurstLimiter, "enter" | "onResponse"> | undefined {
-    return this.#queue ?? this.#client.limiter;
+  #pacer(): Pick<BurstLimiter, "enter" | "onResponse"> | undefined {
+    return this.#queue() ?? this.#client.limiter;
   }
 
   /** Throws if the client is closed, the signal aborted or an option invalid. */
@@ -241,7 +241,7 @@ class PublicCall {
 
   #leave(): void {
     if (this.#error === undefined) {
-      this.#pacer?.onResponse();
+      this.#pacer()?.onResponse();
       this.#gate?.onSuccess();
     }
     this.#limit?.leave();
@@ -256,7 +256,7 @@ class PublicCall {
     return refusal ?? limit.enter(this.#name, this.#isExempt, this.#priority === HIGH_PRIORITY);
   }
 
-  get #queue(): CallPacer | undefined {
+  #queue(): CallPacer | undefined {
     return this.#limit === undefined || this.#isExempt ? undefined : this.#client.callQueue;
   }
 

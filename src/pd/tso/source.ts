@@ -46,14 +46,14 @@ export class TsoSource {
    * keyspaces may use PD only after a recent check that it is not in microservice mode.
    */
   get isRouteKnown(): boolean {
-    if (this.#isDefaultGroup) return true;
+    if (this.#isDefaultGroup()) return true;
     const { current, ageMs } = this.#mode;
     return current?.isMicroservice === true ? this.#group !== undefined : ageMs < 2 * KEYSPACE_REFRESH_MS;
   }
 
   /** Refreshes the service mode and the group in the background, if they are stale. */
   refreshIfStale(): void {
-    this.#mode.refreshIfStale(this.#isDefaultGroup ? REFRESH_MS : KEYSPACE_REFRESH_MS);
+    this.#mode.refreshIfStale(this.#isDefaultGroup() ? REFRESH_MS : KEYSPACE_REFRESH_MS);
     const isProxied = this.#conn.environment.clock.now() < this.#proxyUntil;
     if (this.#mode.current?.isMicroservice === true && this.#group === undefined && !isProxied) {
       this.#discover();
@@ -100,7 +100,7 @@ export class TsoSource {
     }
     if (failedRoute !== undefined) await this.#conn.members.refresh(deadline, failedRoute.leader);
     // For the default group, PD finds the new primary when it proxies the request.
-    if (!this.#isDefaultGroup) {
+    if (!this.#isDefaultGroup()) {
       const { isMicroservice } = await this.#mode.refresh(deadline);
       if (isMicroservice) await this.#find(deadline);
     }
@@ -146,7 +146,7 @@ export class TsoSource {
    * again.
    */
   #proxyThroughPd(): boolean {
-    if (!this.#isDefaultGroup) return false;
+    if (!this.#isDefaultGroup()) return false;
     this.#proxyUntil = this.#conn.environment.clock.now() + PD_PROXY_DURATION_MS;
     this.#group = undefined;
     return true;
@@ -177,7 +177,7 @@ export class TsoSource {
    * Whether this is the null or DEFAULT keyspace. Both are always in the default keyspace group, the only
    * group that PD proxies (`forwardTSORequest` in `server/forward.go` at a186e0cc).
    */
-  get #isDefaultGroup(): boolean {
+  #isDefaultGroup(): boolean {
     return this.#keyspaceId === NULL_KEYSPACE_ID || this.#keyspaceId === DEFAULT_KEYSPACE_ID;
   }
 }

@@ -91,7 +91,7 @@ export class PackedRange implements KeyRange {
 
   /** Exclusive; empty when unbounded. */
   get end(): Uint8Array {
-    return this.#isUnbounded ? EMPTY : this.#buffer.slice(this.#endOffset, this.#limitOffset);
+    return this.#isUnbounded() ? EMPTY : this.#buffer.slice(this.#endOffset, this.#limitOffset);
   }
 
   /** A view of the start key. Do not store it, because it retains the whole buffer. */
@@ -104,7 +104,7 @@ export class PackedRange implements KeyRange {
     return this.#limitOffset - this.#startOffset;
   }
 
-  get #isUnbounded(): boolean {
+  #isUnbounded(): boolean {
     return this.#endOffset === this.#limitOffset;
   }
 
@@ -114,13 +114,13 @@ export class PackedRange implements KeyRange {
 
   /** Returns whether an exclusive end key (empty: unbounded) is in (start, end]. */
   containsByEnd(key: Uint8Array): boolean {
-    if (this.#isUnbounded) return key.length === 0 || this.compareStart(key) < 0;
+    if (this.#isUnbounded()) return key.length === 0 || this.compareStart(key) < 0;
     return key.length > 0 && this.compareStart(key) < 0 &&
       this.#compare(this.#endOffset, this.#limitOffset, key) >= 0;
   }
 
   endsAfter(key: Uint8Array): boolean {
-    return this.#isUnbounded || this.#compare(this.#endOffset, this.#limitOffset, key) > 0;
+    return this.#isUnbounded() || this.#compare(this.#endOffset, this.#limitOffset, key) > 0;
   }
 
   /** Equivalent to `compareBytes(start, key)`. */

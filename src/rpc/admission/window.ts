@@ -64,7 +64,7 @@ export class Window {
 
   get state(): WindowState {
     if (this.#silence.flow !== undefined) return "silent";
-    return this.#limit !== undefined ? "limited" : this.#hasQueue && !this.#isUsual ? "queued" : "open";
+    return this.#limit !== undefined ? "limited" : this.#hasQueue && !this.#isUsual() ? "queued" : "open";
   }
 
   /**
@@ -82,7 +82,7 @@ export class Window {
     }
     if (inFlight < this.size) return -Infinity;
     if (state !== "open") return Infinity;
-    if (this.#isUsual) return -Infinity;
+    if (this.#isUsual()) return -Infinity;
     const { latencyMs, floorMs } = this.#estimator;
     const { ms: budgetMs } = this.budget;
     const waitMs = burstWaitMs(this.#estimator, {
@@ -145,7 +145,7 @@ export class Window {
     if (this.state !== "open") return;
     // A fast read proves nothing about the queue of the writes.
     const latencyMs = Math.max(now - sentAt, this.#estimator.latencyMs);
-    const grown = Math.min(flow.lastLoad * MAX_GROWTH, flow.provenLoad * this.#allowedMs / latencyMs);
+    const grown = Math.min(flow.lastLoad * MAX_GROWTH, flow.provenLoad * this.#allowedMs() / latencyMs);
     this.size = Math.max(this.size, grown);
   }
 
@@ -169,7 +169,7 @@ export class Window {
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
     const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
-    this.#variation.observe(this.#estimator, this.#isCongested, this.budget.ms, now);
+    this.#variation.observe(this.#estimator, this.#isCongested(), this.budget.ms, now);
     this.#endUnusedLimit(backlog);
     this.#limit?.onInterval(now);
     const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
@@ -204,8 +204,12 @@ export class Window {
     }
     if (state !== "open") this.#openedAt = now;
     if (state !== "silent") this.#confirmedAt = now;
-    const grown = Math.min(rate * this.#allowedMs, Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
-    this.size = Math.max(grown, this.#isCongested ? 0 : usualRate * this.#allowedMs, MIN_OVERLOAD_REQUESTS);
+    const grown = Math.min(rate * this.#allowedMs(), Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
+    this.size = Math.max(
+      grown,
+      this.#isCongested() ? 0 : usualRate * this.#allowedMs(),
+      MIN_OVERLOAD_REQUESTS,
+    );
   }
 
   /** A limit that outlasted its overload would take the next rise in latency for more of the same. */
@@ -219,14 +223,14 @@ export class Window {
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
   #isExcessive({ demand, isShedding }: Backlog): boolean {
     const total = this.#estimator.inFlight + demand;
-    if (this.#limit?.isEffective !== true) return total > this.#capacity;
-    return (isShedding && demand >= 1) || total > this.#capacity * EXIT_RATIO;
+    if (this.#limit?.isEffective !== true) return total > this.#capacity();
+    return (isShedding && demand >= 1) || total > this.#capacity() * EXIT_RATIO;
   }
 
   #needsLimit({ isShedding }: Backlog, now: number): boolean {
     const { latencyMs, sentAt } = this.#estimator;
     const isExcessive = this.#excessAt === now;
-    if (this.#limit === undefined) return isExcessive && this.#queueAt === now && !this.#isUsual;
+    if (this.#limit === undefined) return isExcessive && this.#queueAt === now && !this.#isUsual();
     // TiKV's rate can triple for an interval. Lifting the limit then would send the whole backlog.
     const wasExcessive = now - this.#excessAt <= this.budget.ms;
     if (this.#limit.isEffective) return wasExcessive;
@@ -253,7 +257,7 @@ export class Window {
   }
 
   /** A load that the store has sustained is not held back, because a rise in latency then has another cause. */
-  get #isUsual(): boolean {
+  #isUsual(): boolean {
     return !this.#isLivelocked && !this.#lag.isFallingBehind && !this.#estimator.arrivals.isSurge;
   }
 
@@ -261,12 +265,12 @@ export class Window {
    * Whether there is evidence of a queue beyond a high latency. The usual rate and the peak rate then no longer count,
    * because TiKV's batches of responses inflate them.
    */
-  get #isCongested(): boolean {
+  #isCongested(): boolean {
     return this.#lag.isFallingBehind || this.#estimator.isSaturated;
   }
 
   /** The requests that the store can serve within the budget. */
-  get #capacity(): number {
+  #capacity(): number {
     const { latencyMs, baseMs, rate } = this.#estimator;
     const { ms: budgetMs } = this.budget;
     // Only the latency above the base grows with the load, so a larger load would have a higher rate.
@@ -278,7 +282,7 @@ export class Window {
   }
 
   /** The latency that a window allows before it is limited. A queue approaches the budget in steps. */
-  get #allowedMs(): number {
+  #allowedMs(): number {
     const { latencyMs, baseMs } = this.#estimator;
     const reserveMs = this.#hasQueue ? Math.max(0, this.budget.ms - latencyMs) * RESERVE : 0;
     return Math.max(this.budget.ms - reserveMs, baseMs * HEADROOM);

@@ -78,7 +78,7 @@ export class WriteBuffer implements BufferView {
 
   /** The total size of all keys and their current values. */
   get sizeBytes(): number {
-    return this.#sizeBytes + this.#versionstampedBytes;
+    return this.#sizeBytes + this.#versionstampedBytes();
   }
 
   /** The versionstamped writes in call order. `entries()` does not include them. */
@@ -89,7 +89,7 @@ export class WriteBuffer implements BufferView {
   /** Allocated memory; 0 before the first write. */
   get memoryBytes(): number {
     return this.#store.capacityBytes + (this.#log?.capacityBytes ?? 0) +
-      (this.#hasValues ? this.#versionstampedBytes : 0);
+      (this.#hasValues ? this.#versionstampedBytes() : 0);
   }
 
   get depth(): number {
@@ -134,9 +134,9 @@ export class WriteBuffer implements BufferView {
     this.#assertHasValues("write a value");
     const keyBytes = write.prefix.length + VERSIONSTAMP_BYTES;
     this.#assertFits({ length: keyBytes }, undefined, write.value.length);
-    this.#undoLog.versionstamped.push({
+    this.#undoLog().versionstamped.push({
       ...write,
-      totalBytes: this.#versionstampedBytes + keyBytes + write.value.length,
+      totalBytes: this.#versionstampedBytes() + keyBytes + write.value.length,
     });
     this.#compact();
   }
@@ -173,13 +173,13 @@ export class WriteBuffer implements BufferView {
   /** Opens a stage, whose writes can be undone together, and returns its handle. */
   stage(): number {
     this.#assertNotFrozen("open a stage");
-    return this.#undoLog.stage();
+    return this.#undoLog().stage();
   }
 
   /** Closes a stage and keeps its writes. Throws `misuse` unless it is the innermost stage. */
   release(handle: number): void {
     this.#assertNotFrozen("release a stage");
-    this.#undoLog.release(handle);
+    this.#undoLog().release(handle);
   }
 
   /**
@@ -191,14 +191,14 @@ export class WriteBuffer implements BufferView {
    */
   cleanup(handle: number): void {
     this.#assertNotFrozen("clean up a stage");
-    this.#undoLog.cleanup(handle);
+    this.#undoLog().cleanup(handle);
     this.#compact();
   }
 
   /** Creates a checkpoint for {@linkcode WriteBuffer.revert}. */
   checkpoint(): BufferCheckpoint {
     this.#assertNotFrozen("make a checkpoint");
-    return this.#undoLog.checkpoint();
+    return this.#undoLog().checkpoint();
   }
 
   /**
@@ -208,7 +208,7 @@ export class WriteBuffer implements BufferView {
    */
   revert(checkpoint: BufferCheckpoint): void {
     this.#assertNotFrozen("revert to the checkpoint");
-    this.#undoLog.revert(checkpoint);
+    this.#undoLog().revert(checkpoint);
     this.#compact();
   }
 
@@ -243,17 +243,17 @@ export class WriteBuffer implements BufferView {
    * see its own writes. Creating or using it while the stage is not open throws `misuse`.
    */
   snapshot(handle: number = 1): BufferSnapshot {
-    return new BufferSnapshot(this.#store, this.#undoLog, handle);
+    return new BufferSnapshot(this.#store, this.#undoLog(), handle);
   }
 
   /** Yields the current entry of each key written since the stage was opened. */
   *changes(handle: number): Generator<BufferEntry, void, undefined> {
-    const position = this.#undoLog.startOf(handle);
+    const position = this.#undoLog().startOf(handle);
     if (position === undefined) {
       throw new TikvError("misuse", `Cannot list the changes of stage ${handle}: it is not open`);
     }
     const store = this.#store;
-    for (const id of this.#undoLog.changedSince(position)) {
+    for (const id of this.#undoLog().changedSince(position)) {
       if (store.states.length(id) === NO_VALUE) continue;
       const write = pendingWriteOf(store, store.states, id);
       yield { key: store.key(id), flags: store.states.flags(id), write };
@@ -301,7 +301,7 @@ export class WriteBuffer implements BufferView {
     this.#reportMemory();
   }
 
-  get #versionstampedBytes(): number {
+  #versionstampedBytes(): number {
     return this.#log?.versionstamped.at(-1)?.totalBytes ?? 0;
   }
 
@@ -315,7 +315,7 @@ export class WriteBuffer implements BufferView {
     }
   }
 
-  get #undoLog(): UndoLog {
+  #undoLog(): UndoLog {
     return this.#log ??= new UndoLog(this.#store.states, (...args) => this.#undo(...args));
   }
 
@@ -374,7 +374,7 @@ export class WriteBuffer implements BufferView {
   }
 
   #compact(): void {
-    if (this.#hasValues && this.#store.canCompact) this.#store.compact(this.#undoLog);
+    if (this.#hasValues && this.#store.canCompact) this.#store.compact(this.#undoLog());
     this.#reportMemory();
   }
 

@@ -61,36 +61,36 @@ export class KeyIndex {
   }
 
   at(position: IndexPosition): number {
-    return this.#order.at(position);
+    return this.#order().at(position);
   }
 
   /** Returns the position of the first key >= `key`, or 0. */
   seek(key: Uint8Array): IndexPosition {
-    return this.#order.seek(key);
+    return this.#order().seek(key);
   }
 
   /** Returns the position of the last key < `key`, or 0. */
   seekBefore(key: Uint8Array): IndexPosition {
-    return this.#order.seekBefore(key);
+    return this.#order().seekBefore(key);
   }
 
   first(): IndexPosition {
-    return this.#order.first();
+    return this.#order().first();
   }
 
   last(): IndexPosition {
-    return this.#order.last();
+    return this.#order().last();
   }
 
   after(position: IndexPosition): IndexPosition {
-    return this.#order.after(position);
+    return this.#order().after(position);
   }
 
   before(position: IndexPosition): IndexPosition {
-    return this.#order.before(position);
+    return this.#order().before(position);
   }
 
-  get #order(): KeyOrder {
+  #order(): KeyOrder {
     return this.#lazyOrder ??= new KeyOrder(this.#keys, this.#table);
   }
 }

@@ -165,8 +165,8 @@ export class PessimisticLocks implements LockListener {
     operation: Operation,
   ): Promise<LockedKey[]> {
     // Serialize lock calls: the first one chooses the primary.
-    const permit = (operation.deadline.isAborted ? undefined : this.#mutex.tryAcquire()) ??
-      await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION);
+    const permit = (operation.deadline.isAborted ? undefined : this.#mutex().tryAcquire()) ??
+      await this.#mutex().acquire(operation.deadline, MUTEX_WAIT_ACTION);
     try {
       const targets = this.#unlockedTargets(requested, options);
       if (targets.length === 0) return [];
@@ -196,7 +196,7 @@ export class PessimisticLocks implements LockListener {
   /** Resolves when no lock call is running. */
   async settled(): Promise<void> {
     const { clock } = this.#txn.session.settings.environment;
-    (await this.#mutex.acquire(Deadline.never(clock), MUTEX_WAIT_ACTION)).release();
+    (await this.#mutex().acquire(Deadline.never(clock), MUTEX_WAIT_ACTION)).release();
   }
 
   /** Holds the pre-locks until the transaction ends. */
@@ -265,10 +265,10 @@ export class PessimisticLocks implements LockListener {
    */
   async rollBack(operation: Operation): Promise<void> {
     this.#heartbeat.close();
-    (await this.#mutex.acquire(operation.deadline, MUTEX_WAIT_ACTION)).release();
+    (await this.#mutex().acquire(operation.deadline, MUTEX_WAIT_ACTION)).release();
     const keys = this.#takeAll();
     try {
-      await this.#abandonedRequests.end("undone", keys, operation);
+      await this.#abandonedRequests().end("undone", keys, operation);
     } catch (error) {
       // Keep the keys, so that the caller can retry.
       for (const key of keys) this.#undetermined.add(key);
@@ -279,7 +279,7 @@ export class PessimisticLocks implements LockListener {
   /** Like {@linkcode rollBack}, in the background. Prewritten locks are not affected. */
   rollBackInBackground(outcome: TxnEndState): void {
     this.#heartbeat.close();
-    this.#abandonedRequests.endInBackground(outcome, this.#takeAll());
+    this.#abandonedRequests().endInBackground(outcome, this.#takeAll());
   }
 
   /**
@@ -289,7 +289,7 @@ export class PessimisticLocks implements LockListener {
     if (this.#undetermined.size === 0 && this.#cleanup === undefined) return;
     const keys = [...this.#undetermined].filter((key) => !this.#held.has(key));
     this.#undetermined.clear();
-    this.#abandonedRequests.endInBackground(outcome, keys);
+    this.#abandonedRequests().endInBackground(outcome, keys);
   }
 
   onLocked({ options, primary }: LockCall, { target, exists, forUpdateTs, conflictTs }: LockedKey): void {
@@ -304,14 +304,14 @@ export class PessimisticLocks implements LockListener {
   }
 
   onAbandon(request: AbandonedRequest, response: Promise<PessimisticLockResponse>): void {
-    this.#abandonedRequests.track(request, response);
+    this.#abandonedRequests().track(request, response);
   }
 
-  get #mutex(): Semaphore {
+  #mutex(): Semaphore {
     return this.#lazyMutex ??= new Semaphore(1);
   }
 
-  get #abandonedRequests(): AbandonedLockRequests {
+  #abandonedRequests(): AbandonedLockRequests {
     return this.#cleanup ??= new AbandonedLockRequests({
       txn: this.#txn,
       isHeld: (key) =>
@@ -589,7 +589,7 @@ export class PessimisticLocks implements LockListener {
       this.#statementLocks?.drop(key);
       this.#preLocks?.delete(key);
     }
-    return this.#abandonedRequests.rollbacks.start({ keys, forUpdateTs: this.#forUpdateTs });
+    return this.#abandonedRequests().rollbacks.start({ keys, forUpdateTs: this.#forUpdateTs });
   }
 
   #takeAll(): Uint8Array[] {

@@ -55,13 +55,13 @@ export class SafePointCache {
   constructor(options: SafePointOptions) {
     this.#options = options;
     this.#cached = options.shared?.safePoint;
-    if (this.#ageMs >= this.#intervals.refreshMs) this.#cached = undefined;
+    if (this.#ageMs() >= this.#intervals().refreshMs) this.#cached = undefined;
   }
 
   /** Starts a load if the cache has expired, so that `check()` need not wait. Without `ts`, for a new timestamp. */
   prepare(ts?: Timestamp): void {
     if (ts !== undefined) this.#dropBorrowed(ts);
-    if (!this.#isValid) this.#refresh();
+    if (!this.#isValid()) this.#refresh();
   }
 
   /** Throws {@linkcode SnapshotTooOldError} if `ts` is below the safe point. */
@@ -83,9 +83,9 @@ export class SafePointCache {
   checkCommit(ts: Timestamp, ageMs: number, operation: Operation): void | Promise<void> {
     const isShort = ageMs < SHORT_TXN_MS;
     this.#dropBorrowed(ts);
-    const cachedAgeMs = this.#ageMs;
+    const cachedAgeMs = this.#ageMs();
     // Skip the load: in practice the safe point is never this recent.
-    if (isShort && cachedAgeMs >= this.#intervals.validMs) return;
+    if (isShort && cachedAgeMs >= this.#intervals().validMs) return;
     const maxAgeMs = isShort ? Infinity : ageMs / 2;
     return this.#check({ ts, maxAgeMs, message: commitErrorMessage }, operation, cachedAgeMs);
   }
@@ -115,23 +115,23 @@ export class SafePointCache {
     for (;;) {
       this.#retryAt = -Infinity;
       try {
-        const waitDeadline = isOptional || this.#isValid ? deadline.within(FALLBACK_TIMEOUT_MS) : deadline;
+        const waitDeadline = isOptional || this.#isValid() ? deadline.within(FALLBACK_TIMEOUT_MS) : deadline;
         return await waitDeadline.race(this.#refresh(), LOAD_ACTION);
       } catch (error) {
         deadline.throwIfExpired(LOAD_ACTION);
-        if (isOptional || this.#isValid) return;
+        if (isOptional || this.#isValid()) return;
         if (!TikvError.is(error) || !TRANSIENT_ERROR_KINDS.includes(error.kind)) throw error;
         await backoffs.wait("pdRPC", error, { maxMs: MAX_RETRY_BACKOFF_MS });
       }
     }
   }
 
-  #check(check: SafePointCheck, operation: Operation, ageMs = this.#ageMs): void | Promise<void> {
+  #check(check: SafePointCheck, operation: Operation, ageMs = this.#ageMs()): void | Promise<void> {
     const cached = this.#cached;
-    if (cached === undefined || ageMs >= Math.min(this.#intervals.validMs, check.maxAgeMs)) {
+    if (cached === undefined || ageMs >= Math.min(this.#intervals().validMs, check.maxAgeMs)) {
       return this.#loadAndCheck(check, operation);
     }
-    if (ageMs >= this.#intervals.refreshMs) runDetached(() => this.#refresh());
+    if (ageMs >= this.#intervals().refreshMs) runDetached(() => this.#refresh());
     assertNotBelowSafePoint(check, cached.ts);
   }
 
@@ -139,7 +139,7 @@ export class SafePointCache {
     const wasLoading = this.#loading !== undefined;
     await this.#reload(operation);
     // A load that was already in flight can return a value that has since expired.
-    if (wasLoading && !this.#isValid) await this.#reload(operation);
+    if (wasLoading && !this.#isValid()) await this.#reload(operation);
     if (this.#cached !== undefined) assertNotBelowSafePoint(check, this.#cached.ts);
   }
 
@@ -147,16 +147,16 @@ export class SafePointCache {
     if (this.#isBorrowed && this.#options.predatesClient?.(ts)) this.#cached = undefined;
   }
 
-  get #ageMs(): number {
+  #ageMs(): number {
     return this.#cached === undefined ? Infinity : this.#cached.at.ageMs;
   }
 
-  get #intervals(): typeof DEFAULT_INTERVALS {
+  #intervals(): typeof DEFAULT_INTERVALS {
     return this.#cached?.isCollecting === true ? ACTIVE_GC_INTERVALS : DEFAULT_INTERVALS;
   }
 
-  get #isValid(): boolean {
-    return this.#ageMs < this.#intervals.validMs;
+  #isValid(): boolean {
+    return this.#ageMs() < this.#intervals().validMs;
   }
 
   /** Starts a load, or joins the one in flight. Callers may ignore the promise. */

@@ -327,7 +327,7 @@ export class TransactionCore implements CommitContext {
     this.#transition(states.rollingBack(reason));
     this.#end();
     this.pipeline?.rollBack();
-    if (this.#needsCleanup) {
+    if (this.#needsCleanup()) {
       startInBackground(this.txn, { kind: "release", budgetMs: ROLLBACK_TIMEOUT_MS }, async (operation) => {
         await this.#calls.settled();
         await this.locks.rollBack(operation);
@@ -427,7 +427,7 @@ export class TransactionCore implements CommitContext {
   ): Promise<void> {
     this.#end();
     this.pipeline?.rollBack();
-    if (this.#needsCleanup) {
+    if (this.#needsCleanup()) {
       try {
         // Wait for in-flight lock requests, so that their locks are released too.
         await run(async (operation) => {
@@ -445,7 +445,7 @@ export class TransactionCore implements CommitContext {
   }
 
   /** Whether the transaction may hold locks or has calls in flight. */
-  get #needsCleanup(): boolean {
+  #needsCleanup(): boolean {
     return this.locks.mayHold || !this.#calls.isIdle;
   }
 
