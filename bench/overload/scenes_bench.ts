@@ -60,11 +60,17 @@ async function step(stores: number): Promise<void> {
   );
   const { pd } = stack.use(await startCluster({ stores, dataMode: "txn", proxies }));
   const delay = (ms: number): void => proxies.forEach((proxy) => proxy.delayMs = ms);
+  const config = { workload: "optimistic", pd, timeoutMs: TIMEOUT_MS };
   let rate: number | undefined;
   for (const subject of subjects) {
-    await using client = new LoadClient(subject, { workload: "optimistic", pd, timeoutMs: TIMEOUT_MS });
-    if (rate === undefined) rate = (await client.measureCapacity(PROBE_MS)).rate / 2;
-    else await client.closedLoopRate(64, PROBE_MS);
+    if (rate === undefined) {
+      // The measurement can overload the stores, which would affect only the first row.
+      await using probe = new LoadClient(subject, config);
+      rate = (await probe.measureCapacity(PROBE_MS)).rate / 2;
+      await sleep(TIMEOUT_MS);
+    }
+    await using client = new LoadClient(subject, config);
+    await client.closedLoopRate(64, PROBE_MS);
     const [{ samples }] = await Promise.all([
       client.offer([{ rate, ms: 5_000 }]),
       sleep(1_000).then(() => delay(400)).then(() => sleep(3_000)).then(() => delay(0)),
