@@ -4,43 +4,46 @@
 import type { Estimator } from "./estimator.ts";
 import { HEADROOM, NOISE, PEAK_DEVIATIONS } from "./thresholds.ts";
 
+export interface LagInterval {
+  /** Whether the store has no queue, or a steady one. */
+  readonly keepsUp: boolean;
+  /** The requests that are in flight or wait in the client. */
+  readonly pending: number;
+}
+
 export class Lag {
   /** Stays set until the store keeps up again. */
   isFallingBehind = false;
-  /** Since when a queue has been filling. */
+  /** Since when a queue has been filling; `Infinity` while it is not. */
   #fillingSince = Infinity;
   #growingIntervals = 0;
   #latencyMs = 0;
 
-  /**
-   * Records an interval.
-   * @param keepsUp whether the store has no queue, or a steady one
-   */
-  observe(estimator: Estimator, keepsUp: boolean, budgetMs: number, now: number): void {
-    const { latencyMs } = estimator;
+  /** Records an interval. */
+  observe(estimator: Estimator, { keepsUp, pending }: LagInterval, budgetMs: number, now: number): void {
+    const { latencyMs, inFlight, load } = estimator;
     this.#growingIntervals = latencyMs > this.#latencyMs && isGrowing(estimator)
       ? this.#growingIntervals + 1
       : 0;
     this.#latencyMs = latencyMs;
     // A store that serves out of order is too noisy to show a steady growth. However, a latency step that calls survive
     // raises the requests in flight for less than a budget.
-    if (keepsUp || !isFilling(estimator)) this.#fillingSince = now;
+    this.#fillingSince = !keepsUp && isFilling(inFlight, load) ? Math.min(this.#fillingSince, now) : Infinity;
     const hasGrown = this.#growingIntervals >= GROWING_INTERVALS || now - this.#fillingSince > budgetMs;
-    // A late batch of responses can raise the base for an interval, although the queue still grows.
-    if (keepsUp) this.isFallingBehind &&= isFilling(estimator);
+    // A late batch of responses can raise the base for an interval, although the backlog still grows.
+    if (keepsUp) this.isFallingBehind &&= isFilling(pending, load);
     else this.isFallingBehind ||= hasGrown;
   }
 }
 
 /** Whether more requests arrive than are served. */
-function isFilling({ inFlight, load }: Estimator): boolean {
-  return inFlight > load * NOISE + PEAK_DEVIATIONS * Math.sqrt(load);
+function isFilling(requests: number, load: number): boolean {
+  return requests > load * NOISE + PEAK_DEVIATIONS * Math.sqrt(load);
 }
 
 /** Only in a queue does the load explain the latency while the requests in flight increase. */
-function isGrowing(estimator: Estimator): boolean {
-  const { rate, usualRate } = estimator;
-  return isFilling(estimator) && rate < usualRate * HEADROOM && usualRate < rate * HEADROOM;
+function isGrowing({ inFlight, load, rate, usualRate }: Estimator): boolean {
+  return isFilling(inFlight, load) && rate < usualRate * HEADROOM && usualRate < rate * HEADROOM;
 }
 
 const GROWING_INTERVALS = 3;

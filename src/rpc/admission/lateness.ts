@@ -6,8 +6,8 @@ import type { Descriptor } from "../commands/descriptor.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
 import { RANKS, type Waiter } from "./queue.ts";
-import { type Attempt, MIN_OVERLOAD_REQUESTS } from "./silence.ts";
-import { HEADROOM, MIN_OPEN_SIZE } from "./thresholds.ts";
+import type { Attempt } from "./silence.ts";
+import { HEADROOM, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
 import type { Window } from "./window.ts";
 

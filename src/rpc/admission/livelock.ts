@@ -3,8 +3,7 @@
 // other's queue for their base, and never see how many round trips a whole transaction needs.
 
 import type { Work } from "../../async/operation/work.ts";
-import { MIN_OVERLOAD_REQUESTS } from "./silence.ts";
-import { FALL_RATIO, HEADROOM } from "./thresholds.ts";
+import { FALL_RATIO, HEADROOM, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 
 /** A store that is only slow looks the same, so it requires that no call succeeds. A limit then has nothing to lose. */
 export class Livelock {

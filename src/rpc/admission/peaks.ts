@@ -2,8 +2,13 @@
 // The recent peaks of a flow's latency. A queue falls only with its load, whereas a latency that varies for another
 // reason also falls while the load stays the same. See `docs/contributing/admission.md`.
 
-import { MIN_OVERLOAD_REQUESTS } from "./silence.ts";
-import { FALL_RATIO, INTERVALS_PER_ROUND_TRIP, MEMORY_BUDGETS, NEGLIGIBLE } from "./thresholds.ts";
+import {
+  FALL_RATIO,
+  INTERVALS_PER_ROUND_TRIP,
+  MEMORY_BUDGETS,
+  MIN_OVERLOAD_REQUESTS,
+  NEGLIGIBLE,
+} from "./thresholds.ts";
 
 interface Interval {
   readonly latencyMs: number;
@@ -17,9 +22,18 @@ export class Peaks {
   /** The intervals of the last round trip that follow the latest peak, oldest first. */
   readonly #intervals: Interval[] = [];
   readonly #peaks: Interval[] = [];
+  #risingIntervals = 0;
 
   /** Records an interval in which the flow was served. */
   observe({ latencyMs, load }: Omit<Interval, "at">, budgetMs: number, now: number): void {
+    for (const list of [this.#intervals, this.#peaks]) {
+      while (now - (list[0]?.at ?? now) > budgetMs * MEMORY_BUDGETS) list.shift();
+    }
+    const previous = this.#intervals.at(-1);
+    const isRising = previous !== undefined && latencyMs > previous.latencyMs && load > previous.load;
+    this.#risingIntervals = isRising ? this.#risingIntervals + 1 : 0;
+    // A latency that keeps rising with the load is a queue, which earlier peaks must not hide.
+    if (this.#risingIntervals >= INTERVALS_PER_ROUND_TRIP) this.#peaks.length = 0;
     let peak: Interval | undefined;
     for (const earlier of this.#intervals) {
       const explainedMs = earlier.latencyMs * Math.min(1, load / earlier.load);
@@ -34,7 +48,6 @@ export class Peaks {
     if (this.#intervals.push({ latencyMs, load, at: now }) > INTERVALS_PER_ROUND_TRIP) {
       this.#intervals.shift();
     }
-    while (now - (this.#peaks[0]?.at ?? now) > budgetMs * MEMORY_BUDGETS) this.#peaks.shift();
   }
 
   /**

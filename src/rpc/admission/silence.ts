@@ -3,9 +3,7 @@
 
 import type { Budget } from "./budget.ts";
 import type { Flow, Sample } from "./flow.ts";
-import { HEADROOM } from "./thresholds.ts";
-
-export const MIN_OVERLOAD_REQUESTS = 8;
+import { HEADROOM, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 
 export interface Attempt {
   readonly flow: Flow;

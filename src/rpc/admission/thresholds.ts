@@ -13,6 +13,8 @@ export const NEGLIGIBLE = 0.04;
 export const PEAK_DEVIATIONS = 2;
 /** How long the earlier behavior of a store counts. */
 export const MEMORY_BUDGETS = 8;
+/** Fewer requests cannot overload a store. */
+export const MIN_OVERLOAD_REQUESTS = 8;
 /** This many requests are sent to a store without evidence that it can serve them. */
 export const MIN_OPEN_SIZE = 32;
 /** How often the estimates are updated. */

@@ -9,9 +9,9 @@ import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
 import { Lag } from "./lag.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
-import { type Attempt, MIN_OVERLOAD_REQUESTS, Silence } from "./silence.ts";
+import { type Attempt, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { HEADROOM, isQueued, MIN_OPEN_SIZE } from "./thresholds.ts";
+import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
@@ -181,7 +181,7 @@ export class Window {
     this.#hasQueue = isQueued(latencyMs, baseMs, this.budget.ms);
     const isSteady = this.#steady.matches(backlog.pending, latencyMs);
     const keepsUp = isSteady || !this.#hasQueue;
-    this.#lag.observe(this.#estimator, keepsUp, this.budget.ms, now);
+    this.#lag.observe(this.#estimator, { keepsUp, pending: backlog.pending }, this.budget.ms, now);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
     if (!isSteady && this.#isExcessive(backlog)) this.#excessAt = now;

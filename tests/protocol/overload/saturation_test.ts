@@ -133,7 +133,11 @@ for (let seed = 1; seed <= 6; seed++) {
   );
 }
 
-function delay({ cluster }: VirtualCluster, method: "KvGet" | "KvPrewrite", drawMs: () => number): void {
+function delay(
+  { cluster }: VirtualCluster,
+  method: "KvGet" | "KvPrewrite" | "RawPut",
+  drawMs: () => number,
+): void {
   cluster.faults.add({ method }, {
     type: "delay",
     get ms(): number {
@@ -171,3 +175,23 @@ test("slow writes that have ended do not limit later reads", { timeout: 600_000 
     assert.deepEqual(countOutcomes(records), { ok: records.length });
   }, { stores: 1 });
 });
+
+for (let seed = 1; seed <= 6; seed++) {
+  test(`earlier hiccups do not hide the queue of an overload (seed ${seed})`, { timeout: 600_000 }, () => {
+    return withVirtualCluster(async (fixture) => {
+      const { clock } = fixture;
+      const draw = new Draw(seed);
+      const client = await fixture.open({ timeoutMs: 1_000 });
+      const put = (index: number): Promise<void> => client.raw.put(`${index}`, "v");
+      let resumesAt = 0;
+      delay(fixture, "RawPut", () => Math.max(2, resumesAt - clock.now()));
+      await offerLoad(fixture, [[20, 2]], put);
+      for (let hiccups = draw.int(2, 3); hiccups > 0; hiccups--) {
+        resumesAt = clock.now() + draw.between(400, 800);
+        await offerLoad(fixture, [[20, draw.between(1.2, 2)]], put);
+      }
+      const records = await offerLoad(fixture, [[200 * draw.log(1.5, 5), 4]], put);
+      assert.deepEqual(Object.keys(countOutcomes(records)).sort(), ["ok", "overloaded"]);
+    }, { stores: 1, storeCapacity: { serviceMs: 10, concurrency: 2 } });
+  });
+}
