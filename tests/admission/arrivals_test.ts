@@ -31,6 +31,19 @@ test("a burst after a pause is a surge long before it amounts to the calls of a 
   assert.equal(arrivals.isSurge, true);
 });
 
+test("the call rate that remains from a burst does not count as sustained", () => {
+  const arrivals = new Arrivals();
+  arrivals.onRequest(true, 2_000, 0);
+  for (let call = 0; call < 1_000; call++) arrivals.onRequest(true, 2_000, 10_000);
+  for (let now = 10_200; now <= 12_000; now += 200) {
+    arrivals.onInterval(arrivals.callRate, now);
+    arrivals.onSustained(200);
+  }
+  arrivals.endSurge();
+  for (let now = 12_000; now < 13_000; now += 5) arrivals.onRequest(true, 2_000, now);
+  assert.equal(arrivals.isSurge, true);
+});
+
 test("a surge is detected in a lane whose first request was a retry", () => {
   const arrivals = new Arrivals();
   arrivals.onRequest(false, 1_000, 0);

@@ -11,7 +11,7 @@ export class Arrivals {
   #coverage = 0;
   #periodMs = 1;
   #decayedAt = Infinity;
-  /** The call rate when the request that was served last was sent. */
+  /** The call rate when the request that was served last was sent, or 0 if it has fallen since. */
   #servedCallRate = 0;
   /** The highest recent call rate that the store has sustained. */
   #sustainedCallRate = 0;
@@ -40,8 +40,10 @@ export class Arrivals {
 
   /** Records an interval, with the `callRate` at which its last request was sent. */
   onInterval(callRate: number, now: number): void {
-    this.#servedCallRate = callRate;
     this.#decay(now);
+    // A mean that has fallen by a standard deviation is what remains of an earlier load, which may have been rejected.
+    const calls = this.callRate * this.#periodMs;
+    this.#servedCallRate = callRate * this.#periodMs > calls + Math.sqrt(calls) ? 0 : callRate;
   }
 
   /** Records that the store has kept up in that interval. A long one was a pause, which says little about any rate. */
