@@ -68,15 +68,16 @@ test("the first request of a transaction does not make the earlier ones look sho
   assert.equal(profile.roundTrips, 1);
 });
 
-test("a store that has fallen behind stays so while its requests in flight increase", () => {
+test("a store that has fallen behind stays so while its pending requests increase", () => {
   const lag = new Lag();
-  const observe = (inFlight: number, load: number, keepsUp: boolean): boolean => {
+  const observe = (inFlight: number, load: number, keepsUp: boolean, pending = inFlight): boolean => {
     const estimates = { inFlight, load, latencyMs: load, rate: 1, usualRate: 1 };
-    lag.observe(Object.assign(new Estimator(() => 0), estimates), keepsUp, 1_000, 0);
+    lag.observe(Object.assign(new Estimator(() => 0), estimates), { keepsUp, pending }, 1_000, 0);
     return lag.isFallingBehind;
   };
   assert.deepEqual([100, 150, 200].map((load) => observe(2 * load, load, false)), [false, false, true]);
   assert.equal(observe(500, 200, true), true);
+  assert.equal(observe(200, 200, true, 500), true);
   assert.equal(observe(200, 200, true), false);
 });
 
