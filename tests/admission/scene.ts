@@ -63,6 +63,10 @@ export interface Disturbance {
   readonly slowdown: number;
   /** If set, the delay or the slowdown changes at this interval, to a random part of its full size. */
   readonly changesEveryMs?: number | undefined;
+  /** The least of those parts. */
+  readonly minStrength?: number;
+  /** How long a disturbance that changes takes to reach its full size. */
+  readonly rampMs?: number;
 }
 
 export interface Scene {
@@ -228,7 +232,9 @@ export function strengthAt({ seed, disturbance }: Scene, at: number): number {
   if (disturbance === undefined || at < disturbance.from || at >= disturbance.to) return 0;
   if (disturbance.changesEveryMs === undefined) return 1;
   const period = Math.floor((at - disturbance.from) / disturbance.changesEveryMs);
-  return new SeededRandom(seed * 1_009 + period).next();
+  const { from, minStrength = 0, rampMs = 0 } = disturbance;
+  const ramp = at < from + rampMs ? (at - from) / rampMs : 1;
+  return ramp * (minStrength + (1 - minStrength) * new SeededRandom(seed * 1_009 + period).next());
 }
 
 function drawOffered(draw: Draw, theme: Scene["theme"], timeoutsPerDuration: number): number {

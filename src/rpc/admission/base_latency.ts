@@ -2,7 +2,7 @@
 // The part of a flow's latency that this client cannot lower by sending less: the distance, slow requests, and the
 // queue of clients that do not yield. See `docs/contributing/admission.md`.
 
-import { HEADROOM } from "./thresholds.ts";
+import { FALL_RATIO, HEADROOM, SETTLED_INTERVALS } from "./thresholds.ts";
 
 /** What a flow measured in one interval. */
 export interface Measurement {
@@ -21,8 +21,11 @@ export interface StoreHistory {
 export class BaseLatency {
   /** Never above the latest latency. */
   ms: number = Infinity;
-  /** The lowest latency since `mark()`. */
-  #lowestMs = Infinity;
+  /** The highest latency since `mark()`. */
+  #highestMs = 0;
+  /** See `adopt()`, and for how many intervals the latency has been far below that. */
+  #adoptedMs = 0;
+  #lowIntervals = 0;
   #previousRate = 0;
   /** The latency when it last changed, and the least load since then. */
   readonly #level = { latencyMs: 0, load: 0 };
@@ -53,8 +56,10 @@ export class BaseLatency {
     }
     level.load = Math.min(level.load, load);
     if (mayRise && load > 2 * (level.load + 1)) this.ms = level.latencyMs;
-    this.ms = Math.min(this.ms, latencyMs);
-    this.#lowestMs = Math.min(this.#lowestMs, latencyMs);
+    this.#lowIntervals = latencyMs < this.#adoptedMs * FALL_RATIO ? this.#lowIntervals + 1 : 0;
+    if (this.#lowIntervals >= SETTLED_INTERVALS) this.#adoptedMs = 0;
+    this.ms = Math.min(Math.max(this.ms, this.#adoptedMs), latencyMs);
+    this.#highestMs = Math.max(this.#highestMs, latencyMs);
     this.#previousRate = load / latencyMs;
   }
 
@@ -63,13 +68,18 @@ export class BaseLatency {
     this.ms = Math.max(this.ms, peakMs * HEADROOM);
   }
 
-  mark(): void {
-    this.#lowestMs = Infinity;
+  forgetAdopted(): void {
+    this.#adoptedMs = 0;
   }
 
-  /** Rises to the lowest latency since `mark()`. */
+  mark(): void {
+    this.#highestMs = 0;
+  }
+
+  /** Follows the latency up to the highest since `mark()`, until it has settled far below that. */
   adopt(): void {
-    if (this.#lowestMs < Infinity) this.ms = this.#lowestMs;
+    this.#adoptedMs = this.#highestMs;
+    this.#lowIntervals = 0;
   }
 }
 

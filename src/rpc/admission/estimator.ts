@@ -17,6 +17,8 @@ export class Estimator {
   latencyMs = 0;
   load = 0;
   sentAt = 0;
+  /** See `Flow`. */
+  jitterMs = 0;
   /** Responses per millisecond, by Little's law. It is too low for a round trip after a latency step. */
   rate = 0;
   /** The median of the recent intervals' responses per millisecond. A latency step does not change it. */
@@ -148,7 +150,7 @@ export class Estimator {
   }
 
   #measureMeans(): void {
-    let [weight, latencyMs, baseMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0, 0];
+    let [weight, latencyMs, jitterMs, baseMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0, 0, 0];
     for (const flow of this.#flows) {
       if (flow === undefined || flow.load === 0) continue;
       // Most of the pending lock requests may be waiting for a lock, so only the served ones count.
@@ -157,11 +159,13 @@ export class Estimator {
       weight += count;
       baseMs += count * flow.base.ms;
       latencyMs += count * flow.latencyMs;
+      jitterMs += count * flow.jitterMs;
       load += count * flow.load;
       sentAt += count * flow.sentAt;
       serviceMs += count * flow.latencyMs / flow.load;
     }
     this.latencyMs = latencyMs / weight;
+    this.jitterMs = jitterMs / weight;
     this.baseMs = baseMs / weight;
     this.load = load / weight;
     this.sentAt = sentAt / weight;

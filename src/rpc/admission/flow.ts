@@ -33,6 +33,13 @@ export class Flow implements Measurement {
   /** The load of the request that was served last, and the part of that load that was served before it. */
   lastLoad = 0;
   provenLoad = 0;
+  /**
+   * The range of the latencies of requests that are sent together. It is measured by how far they overtake each other,
+   * so a queue that grows or drains adds nothing.
+   */
+  jitterMs = 0;
+  /** When the newest of the served requests was sent. */
+  #newestSentAt = -Infinity;
   #typicalLogMs = 0;
   totalServed = 0;
   servedAt: number = -Infinity;
@@ -90,6 +97,7 @@ export class Flow implements Measurement {
       this.pauseMs = pauseMs;
       this.#pauseEndedAt = now;
     }
+    this.#measureJitter(sample, latencyMs);
     this.servedAt = now;
     this.served++;
     this.#latencySumMs += latencyMs;
@@ -104,6 +112,12 @@ export class Flow implements Measurement {
     this.#sentAtSum += sentAt;
     const gain = this.totalServed === 1 ? 1 : Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
     this.#typicalLogMs += (Math.log(latencyMs) - this.#typicalLogMs) * gain;
+  }
+
+  /** What has explained its latency so far may have hidden a queue, and must not hide the next. */
+  onSilence(): void {
+    this.base.forgetAdopted();
+    this.peaks.clear();
   }
 
   /** Stops counting the requests that are much older than one that `flow` has just served, and returns their number. */
@@ -156,6 +170,16 @@ export class Flow implements Measurement {
         0;
     this.peak = this.inFlight;
   }
+
+  #measureJitter({ sentAt, flowLoad }: Sample, latencyMs: number): void {
+    this.#newestSentAt = Math.max(this.#newestSentAt, sentAt);
+    // The mean request is overtaken by half of the range.
+    const changeMs = 2 * (this.#newestSentAt - sentAt) - this.jitterMs;
+    // A few requests rarely overtake each other, whatever the jitter.
+    const weight = changeMs > 0 ? 1 : Math.min(1, flowLoad / JITTER_LOAD);
+    this.jitterMs += changeMs * weight * JITTER_GAIN;
+    this.jitterMs = Math.min(this.jitterMs, 2 * Math.max(this.latencyMs, latencyMs));
+  }
 }
 
 /** A request that was sent. */
@@ -175,5 +199,7 @@ export interface Sample {
 const STRAGGLER_AGE = 2;
 const SLOW_ALLOWANCE = 2 * STRAGGLER_AGE;
 const TYPICAL_GAIN = 4;
+const JITTER_GAIN = 1 / 8;
+const JITTER_LOAD = 128;
 const WEIGHT_ROUND_TRIPS = 3;
 const MAX_IDLE_MS = 1_000;

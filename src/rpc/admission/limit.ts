@@ -2,6 +2,7 @@
 // The size of a limited window, and the check that the limit lowers the latency. An instance lasts for one overload.
 // See `docs/contributing/admission.md`.
 
+import { Adoption } from "./adoption.ts";
 import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import { FALL_RATIO, HEADROOM, NOISE } from "./thresholds.ts";
@@ -20,6 +21,10 @@ export class Limit {
   readonly #variation: Variation;
   /** The latency that this limit does not try to remove: the estimator's floor, or an adopted latency. */
   #baseMs: number;
+  /** The estimator's latency, without the changes that its jitter explains. */
+  #latencyMs: number;
+  /** Set from an adoption until the latency meets the floor's target. */
+  #adoption: Adoption | undefined;
   #isDraining = false;
   #highestMs = 0;
   /** When the latency last met the target, and the rate at that time. */
@@ -32,6 +37,7 @@ export class Limit {
     this.#budget = budget;
     this.#variation = variation;
     this.rate = estimator.rate;
+    this.#latencyMs = estimator.latencyMs;
     this.#baseMs = estimator.floorMs;
     this.#restart(now);
   }
@@ -46,19 +52,27 @@ export class Limit {
   }
 
   onInterval(now: number): void {
-    const { latencyMs, rate, intervalMs } = this.#estimator;
+    const { latencyMs, jitterMs, floorMs, rate, intervalMs } = this.#estimator;
+    const { ms: budgetMs } = this.#budget;
     this.#highestMs = Math.max(this.#highestMs, latencyMs);
-    this.isEffective ||= latencyMs < this.#highestMs * FALL_RATIO;
-    const decay = Math.exp(-intervalMs / this.#budget.ms);
-    this.rate = Math.max(rate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
-    this.#baseMs = Math.min(this.#baseMs, latencyMs);
-    if (latencyMs < this.#targetMs * NOISE) this.#restart(now);
-    else if (this.#isChanging) this.#startLevel(now);
-    else if (this.#hasYieldedInVain) {
-      this.#estimator.adoptBase();
-      this.#baseMs = latencyMs;
-      this.#restart(now);
+    this.isEffective ||= latencyMs + jitterMs < this.#highestMs * FALL_RATIO;
+    this.#latencyMs = Math.min(Math.max(this.#latencyMs, latencyMs - jitterMs), latencyMs + jitterMs);
+    // Requests that were faster than the base by chance do not prove a higher rate.
+    const provenRate = rate * Math.min(1, latencyMs / Math.min(this.#baseMs, this.#latencyMs));
+    const decay = Math.exp(-intervalMs / budgetMs);
+    this.rate = Math.max(provenRate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
+    if (latencyMs < Math.min(this.#baseMs * NOISE, budgetMs)) this.#adoption?.onBaseLatency(this.#estimator);
+    this.#baseMs = Math.min(this.#baseMs, this.#latencyMs);
+    if (latencyMs < this.#targetMs * NOISE) {
+      if (this.#baseMs <= floorMs) this.#adoption = undefined;
+      return this.#restart(now);
     }
+    if (this.#isChanging) this.#startLevel(now);
+    if (!this.#hasYieldedInVain) return;
+    this.#estimator.adoptBase();
+    this.#baseMs = this.#latencyMs;
+    (this.#adoption ??= new Adoption()).onAdopted(rate, this.#isDraining);
+    this.#restart(now);
   }
 
   /**
@@ -71,7 +85,8 @@ export class Limit {
     const { ms: budgetMs } = this.#budget;
     const hasAdopted = this.#baseMs > floorMs;
     if (!isShedding || (!hasAdopted && now - this.#met.at <= budgetMs)) return;
-    const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * DRAIN_PERIOD_BUDGETS));
+    const budgets = this.#adoption?.isConfirmed === true ? CONFIRMED_PERIOD_BUDGETS : DRAIN_PERIOD_BUDGETS;
+    const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * budgets));
     if (wallNow % periodMs >= intervalMs) return;
     this.#baseMs = floorMs;
     this.#restart(now);
@@ -102,15 +117,16 @@ export class Limit {
 
   /** Whether a queue is draining, or a client that has joined is filling it and will soon yield too. */
   get #isChanging(): boolean {
-    const { latencyMs } = this.#estimator;
+    const latencyMs = this.#latencyMs;
     return latencyMs * NOISE < this.#level.latencyMs || latencyMs > this.#level.latencyMs * HEADROOM;
   }
 
   /** Whether sending less has only cost throughput, so that the latency is not the client's own queue. */
   get #hasYieldedInVain(): boolean {
     const { latencyMs, rate, sentAt } = this.#estimator;
-    if (sentAt <= this.#level.at + DRAIN_ROUND_TRIPS * latencyMs) return false;
-    return this.#isDraining || rate < this.#met.rate / 2;
+    const hasWaited = sentAt > this.#level.at + DRAIN_ROUND_TRIPS * latencyMs ||
+      sentAt > this.#met.at + MAX_YIELD_ROUND_TRIPS * latencyMs;
+    return hasWaited && (this.#isDraining || rate < this.#met.rate / 2);
   }
 
   #restart(now: number): void {
@@ -122,7 +138,7 @@ export class Limit {
 
   #startLevel(now: number): void {
     this.#level.at = now;
-    this.#level.latencyMs = this.#estimator.latencyMs;
+    this.#level.latencyMs = this.#latencyMs;
     this.#estimator.markBase();
   }
 }
@@ -137,4 +153,6 @@ const SPARE_SHARE = 1 / 8;
 const DRAINED_QUEUE = 0.4;
 const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
+const MAX_YIELD_ROUND_TRIPS = 10;
 const DRAIN_PERIOD_BUDGETS = 4;
+const CONFIRMED_PERIOD_BUDGETS = 16;

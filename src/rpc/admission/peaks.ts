@@ -33,7 +33,7 @@ export class Peaks {
     const isRising = previous !== undefined && latencyMs > previous.latencyMs && load > previous.load;
     this.#risingIntervals = isRising ? this.#risingIntervals + 1 : 0;
     // A latency that keeps rising with the load is a queue, which earlier peaks must not hide.
-    if (this.#risingIntervals >= INTERVALS_PER_ROUND_TRIP) this.#peaks.length = 0;
+    if (this.#risingIntervals >= INTERVALS_PER_ROUND_TRIP) this.clear();
     let peak: Interval | undefined;
     for (const earlier of this.#intervals) {
       const explainedMs = earlier.latencyMs * Math.min(1, load / earlier.load);
@@ -48,6 +48,10 @@ export class Peaks {
     if (this.#intervals.push({ latencyMs, load, at: now }) > INTERVALS_PER_ROUND_TRIP) {
       this.#intervals.shift();
     }
+  }
+
+  clear(): void {
+    this.#peaks.length = 0;
   }
 
   /**

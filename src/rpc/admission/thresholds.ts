@@ -19,6 +19,8 @@ export const MIN_OVERLOAD_REQUESTS = 8;
 export const MIN_OPEN_SIZE = 32;
 /** How often the estimates are updated. */
 export const INTERVALS_PER_ROUND_TRIP = 5;
+/** A latency that lasts for this many intervals has settled. */
+export const SETTLED_INTERVALS = 10;
 
 /** Whether a latency is clearly above its base. */
 export function isQueued(latencyMs: number, baseMs: number, budgetMs: number): boolean {

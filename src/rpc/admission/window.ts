@@ -11,7 +11,7 @@ import { Lag } from "./lag.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { type Attempt, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
+import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS, SETTLED_INTERVALS } from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
@@ -168,7 +168,7 @@ export class Window {
   /** Adapts to new estimates. */
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
-    const { latencyMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
+    const { latencyMs, jitterMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
     this.#variation.observe(this.#estimator, this.#isCongested(), this.budget.ms, now);
     this.#endUnusedLimit(backlog);
     this.#limit?.onInterval(now);
@@ -178,7 +178,9 @@ export class Window {
     const periodMs = Math.max(this.budget.ms * backlog.roundTrips, QUIET_MS);
     if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
     else this.#steady.observe(this.#estimator, backlog.pending, periodMs);
-    this.#hasQueue = isQueued(latencyMs, baseMs, this.budget.ms);
+    // The base may be that of the fastest requests. However, TiKV's queue also has jitter.
+    const noiseMs = this.#isCongested() ? 0 : Math.min(jitterMs, baseMs);
+    this.#hasQueue = isQueued(latencyMs - noiseMs, baseMs, this.budget.ms);
     const isSteady = this.#steady.matches(backlog.pending, latencyMs);
     const keepsUp = isSteady || !this.#hasQueue;
     this.#lag.observe(this.#estimator, { keepsUp, pending: backlog.pending }, this.budget.ms, now);
@@ -292,7 +294,6 @@ export class Window {
 const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
-const SETTLED_INTERVALS = 10;
 const HICCUP_ROUND_TRIPS = 4;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;
