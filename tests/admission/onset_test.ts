@@ -4,6 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { countOk } from "./contract.ts";
 import { runScene } from "./run.ts";
 import { Draw, type Scene, WORKLOADS } from "./scene.ts";
 
@@ -56,5 +57,36 @@ for (let seed = 1; seed <= 6; seed++) {
     }, true);
     assert.ok(calls.some(({ outcome }) => outcome === "overloaded"));
     assert.equal(calls.filter(({ outcome }) => outcome === "undetermined").length, 0);
+  });
+}
+
+for (let seed = 1; seed <= 8; seed++) {
+  test(`a mild overload does not make writes time out again and again (seed ${seed})`, {
+    timeout: 300_000,
+  }, async () => {
+    const draw = new Draw(seed);
+    const timeoutMs = draw.log(800, 4_000);
+    const clients = Array.from({ length: draw.int(1, 6) }, () => true);
+    const offered = draw.between(1.15, 1.4);
+    const slowdown = draw.between(2, 4);
+    const rate = offered * draw.log(100, 200) * 1_000 / timeoutMs;
+    const capacity = rate / offered * slowdown;
+    const from = 3 * timeoutMs;
+    // The first writes time out when the queue reaches the timeout, because a neighbor's queue might have stopped short.
+    const limitedAt = from + timeoutMs / (offered - 1) + 3 * timeoutMs;
+    const period = { from: 0, to: limitedAt + 8 * timeoutMs };
+    const { calls } = await runScene({
+      ...{ seed, clients, capacity, offered, ...period, theme: "free" },
+      ...{ roundTripMs: draw.log(0.5, 20), jitter: 0.1, variability: 0, hasRandomArrivals: false },
+      stores: [{ serviceMs: 2_000 / capacity, concurrency: 2 }],
+      loads: clients.map((_, client) => ({
+        ...{ role: "main", client, ...period, workload: "write", valueBytes: 20, callbackMs: 0 },
+        ...{ timeoutMs, pace: { rate: rate / clients.length } },
+      })),
+      disturbance: { kind: "slow store", from, to: period.to, slowdown, delayMs: 0 },
+    }, true);
+    const later = calls.filter(({ startedAt }) => startedAt > limitedAt);
+    assert.equal(later.filter(({ outcome }) => outcome === "undetermined").length, 0);
+    assert.ok(countOk(later) >= 0.8 * later.length / offered, `${countOk(later)} of ${later.length}`);
   });
 }

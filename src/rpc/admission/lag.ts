@@ -2,7 +2,14 @@
 // Detects a store that is falling behind a load that it used to sustain. See `docs/contributing/admission.md`.
 
 import type { Estimator } from "./estimator.ts";
-import { HEADROOM, NOISE, PEAK_DEVIATIONS } from "./thresholds.ts";
+import {
+  HEADROOM,
+  MIN_OVERLOAD_REQUESTS,
+  NEGLIGIBLE,
+  NOISE,
+  PEAK_DEVIATIONS,
+  SILENT_SHARE,
+} from "./thresholds.ts";
 
 export interface LagInterval {
   /** Whether the store has no queue, or a steady one. */
@@ -18,6 +25,8 @@ export class Lag {
   #fillingSince = Infinity;
   #growingIntervals = 0;
   #latencyMs = 0;
+  /** How often the latency and the load have risen together since the latency last fell, and to what. */
+  #climb = { steps: 0, latencyMs: 0, load: 0 };
 
   /** Records an interval. */
   observe(estimator: Estimator, { keepsUp, pending }: LagInterval, budgetMs: number, now: number): void {
@@ -26,6 +35,7 @@ export class Lag {
       ? this.#growingIntervals + 1
       : 0;
     this.#latencyMs = latencyMs;
+    this.#observeClimb(estimator, budgetMs);
     // A store that serves out of order is too noisy to show a steady growth. However, a latency step that calls survive
     // raises the requests in flight for less than a budget.
     this.#fillingSince = !keepsUp && isFilling(inFlight, load) ? Math.min(this.#fillingSince, now) : Infinity;
@@ -33,6 +43,26 @@ export class Lag {
     // A late batch of responses can raise the base for an interval, although the backlog still grows.
     if (keepsUp) this.isFallingBehind &&= isFilling(pending, load);
     else this.isFallingBehind ||= hasGrown;
+  }
+
+  /**
+   * Records a timeout in a store that has a queue. A mild overload grows too slowly for `observe()` to tell it from
+   * chance, or from a neighbor that will stop in time.
+   */
+  onTimeout({ latencyMs, inFlight, respondedAt }: Estimator, budgetMs: number, now: number): void {
+    const isServing = now - respondedAt < budgetMs * SILENT_SHARE;
+    this.isFallingBehind ||= isServing && this.#climb.steps >= CLIMB_STEPS &&
+      latencyMs * HEADROOM > budgetMs &&
+      inFlight >= MIN_OVERLOAD_REQUESTS;
+  }
+
+  #observeClimb({ latencyMs, load }: Estimator, budgetMs: number): void {
+    const last = this.#climb;
+    if (latencyMs * HEADROOM < last.latencyMs || latencyMs < budgetMs * NEGLIGIBLE) {
+      this.#climb = { steps: 0, latencyMs, load };
+    } else if (latencyMs > last.latencyMs * NOISE && load > last.load) {
+      this.#climb = { steps: last.steps + 1, latencyMs, load };
+    }
   }
 }
 
@@ -47,3 +77,4 @@ function isGrowing({ inFlight, load, rate, usualRate }: Estimator): boolean {
 }
 
 const GROWING_INTERVALS = 3;
+const CLIMB_STEPS = 5;

@@ -3,7 +3,7 @@
 
 import type { Budget } from "./budget.ts";
 import type { Flow, Sample } from "./flow.ts";
-import { HEADROOM, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
+import { HEADROOM, MIN_OVERLOAD_REQUESTS, SILENT_SHARE } from "./thresholds.ts";
 
 export interface Attempt {
   readonly flow: Flow;
@@ -91,6 +91,5 @@ function kindOf({ command, regionId }: Attempt): string {
   return `${regionId} ${command.name}`;
 }
 
-const SILENT_SHARE = 0.12;
 const PROBES_PER_BUDGET = 4;
 const MAX_KINDS = 8;

@@ -9,6 +9,8 @@ export const HEADROOM = 1.3;
 export const FALL_RATIO = 0.6;
 /** A latency below this part of the budget is harmless. */
 export const NEGLIGIBLE = 0.04;
+/** A gap between responses below this part of the budget is batching. */
+export const SILENT_SHARE = 0.12;
 /** A random count rarely exceeds its mean by this many standard deviations. */
 export const PEAK_DEVIATIONS = 2;
 /** How long the earlier behavior of a store counts. */

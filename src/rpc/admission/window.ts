@@ -152,15 +152,16 @@ export class Window {
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
     this.#steady.interrupt();
+    if (this.#hasQueue) this.#lag.onTimeout(this.#estimator, this.budget.ms, now);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
       sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
     if (isHiccup || !this.#silence.onTimeout(sample, this.#limit !== undefined, now)) return;
     this.#confirmedAt = now;
-    const { latencyMs, floorMs, arrivals } = this.#estimator;
+    const { latencyMs, floorMs } = this.#estimator;
     // A store that had a queue is overloaded and not frozen. A client that has joined that queue takes it for its base.
     const hadQueue = this.#hasQueue || latencyMs > floorMs + MAX_TARGET_MS;
-    if (!hadQueue || !arrivals.isSurge) return;
+    if (!hadQueue || this.#isUsual()) return;
     this.size = Math.max(1, this.#startLimit(now).size);
     this.#queueAt = now;
   }
