@@ -5,10 +5,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk } from "./contract.ts";
+import { LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
 import { Draw, type Scene, WORKLOADS } from "./scene.ts";
 
-function sceneOf(seed: number): Scene {
+function unequalClients(seed: number): Scene {
   const draw = new Draw(seed);
   const clients = Array.from({ length: draw.int(2, 5) }, () => true);
   const capacity = draw.log(90, 220);
@@ -30,7 +31,7 @@ function sceneOf(seed: number): Scene {
 test("the first client to yield does not send writes that would time out", { timeout: 300_000 }, async () => {
   const outcomes: string[] = [];
   for (let seed = 1; seed <= 16; seed++) {
-    outcomes.push(...(await runScene(sceneOf(seed), true)).calls.map(({ outcome }) => outcome));
+    outcomes.push(...(await runScene(unequalClients(seed), true)).calls.map(({ outcome }) => outcome));
   }
   const undetermined = outcomes.filter((outcome) => outcome === "undetermined").length;
   assert.ok(undetermined < outcomes.length / 1_000, `${undetermined} of ${outcomes.length}`);
@@ -75,14 +76,12 @@ for (let seed = 1; seed <= 8; seed++) {
     // The first writes time out when the queue reaches the timeout, because a neighbor's queue might have stopped short.
     const limitedAt = from + timeoutMs / (offered - 1) + 3 * timeoutMs;
     const period = { from: 0, to: limitedAt + 8 * timeoutMs };
+    const pace = { rate: rate / clients.length };
+    const load = { ...LOAD, ...period, workload: "write", timeoutMs, pace } as const;
+    const loads = clients.map((_, client) => ({ ...load, client }));
     const { calls } = await runScene({
-      ...{ seed, clients, capacity, offered, ...period, theme: "free" },
-      ...{ roundTripMs: draw.log(0.5, 20), jitter: 0.1, variability: 0, hasRandomArrivals: false },
-      stores: [{ serviceMs: 2_000 / capacity, concurrency: 2 }],
-      loads: clients.map((_, client) => ({
-        ...{ role: "main", client, ...period, workload: "write", valueBytes: 20, callbackMs: 0 },
-        ...{ timeoutMs, pace: { rate: rate / clients.length } },
-      })),
+      ...sceneOf({ seed, clients, capacity, roundTripMs: draw.log(0.5, 20), loads }),
+      ...{ offered, jitter: 0.1, hasRandomArrivals: false },
       disturbance: { kind: "slow store", from, to: period.to, slowdown, delayMs: 0 },
     }, true);
     const later = calls.filter(({ startedAt }) => startedAt > limitedAt);
