@@ -9,9 +9,11 @@ import { Budget } from "../../src/rpc/admission/budget.ts";
 import { Estimator } from "../../src/rpc/admission/estimator.ts";
 import { Flow, type Sample } from "../../src/rpc/admission/flow.ts";
 import { Lag } from "../../src/rpc/admission/lag.ts";
+import { Limit } from "../../src/rpc/admission/limit.ts";
 import type { Attempt } from "../../src/rpc/admission/silence.ts";
 import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
 import { TransactionProfile } from "../../src/rpc/admission/transaction_profile.ts";
+import { Variation } from "../../src/rpc/admission/variation.ts";
 import { Window } from "../../src/rpc/admission/window.ts";
 import { KvGet, RawGet } from "../../src/rpc/commands/descriptors.ts";
 
@@ -133,4 +135,22 @@ test("a silent window that is full paces the requests that it would spare", () =
     estimator.onSent(read.flow, 1_000);
   }
   assert.equal(read.flow.inFlight, window.size + 1);
+});
+
+test("the flows adopt a latency that changes in every interval", () => {
+  const { estimator, window } = windowWith(0);
+  const { base } = estimator.flow(RawGet);
+  const measure = (latencyMs: number, rate: number, now: number): void => {
+    Object.assign(estimator, { latencyMs, rate, sentAt: now - latencyMs, intervalMs: 100 });
+    base.observe({ latencyMs, load: 1, pauseMs: 0 }, estimator, false);
+  };
+  measure(1, 1, 0);
+  const limit = new Limit(estimator, window.budget, new Variation(), 0);
+  let highestBaseMs = 0;
+  for (let interval = 1; interval <= 100; interval++) {
+    measure(interval % 2 === 0 ? 500 : 800, 0.01, 100 * interval);
+    limit.onInterval(100 * interval);
+    highestBaseMs = Math.max(highestBaseMs, base.ms);
+  }
+  assert.ok(highestBaseMs >= 500, `${highestBaseMs}`);
 });

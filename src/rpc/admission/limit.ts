@@ -67,12 +67,8 @@ export class Limit {
       if (this.#baseMs <= floorMs) this.#adoption = undefined;
       return this.#restart(now);
     }
-    if (this.#isChanging) this.#startLevel(now);
-    if (!this.#hasYieldedInVain) return;
-    this.#estimator.adoptBase();
-    this.#baseMs = this.#latencyMs;
-    (this.#adoption ??= new Adoption()).onAdopted(rate, this.#isDraining);
-    this.#restart(now);
+    if (this.#hasYieldedInVain) this.#adopt(now);
+    else if (this.#isChanging) this.#startLevel(now);
   }
 
   /**
@@ -124,9 +120,16 @@ export class Limit {
   /** Whether sending less has only cost throughput, so that the latency is not the client's own queue. */
   get #hasYieldedInVain(): boolean {
     const { latencyMs, rate, sentAt } = this.#estimator;
-    const hasWaited = sentAt > this.#level.at + DRAIN_ROUND_TRIPS * latencyMs ||
+    const hasWaited = (!this.#isChanging && sentAt > this.#level.at + DRAIN_ROUND_TRIPS * latencyMs) ||
       sentAt > this.#met.at + MAX_YIELD_ROUND_TRIPS * latencyMs;
     return hasWaited && (this.#isDraining || rate < this.#met.rate / 2);
+  }
+
+  #adopt(now: number): void {
+    this.#estimator.adoptBase();
+    this.#baseMs = this.#latencyMs;
+    (this.#adoption ??= new Adoption()).onAdopted(this.#estimator.rate, this.#isDraining);
+    this.#restart(now);
   }
 
   #restart(now: number): void {
