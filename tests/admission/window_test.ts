@@ -154,3 +154,13 @@ test("the flows adopt a latency that changes in every interval", () => {
   }
   assert.ok(highestBaseMs >= 500, `${highestBaseMs}`);
 });
+
+test("a base that rises from the start settles at its lowest value", () => {
+  const { estimator, window } = windowWith(0);
+  const backlog = { demand: 0, pending: 0, isShedding: false, hasRejected: false, isLivelocked: false };
+  for (let ms = 300; ms < 900; ms += 50) {
+    Object.assign(estimator, { latencyMs: ms, baseMs: ms, intervalMs: 50 });
+    window.onInterval({ ...backlog, roundTrips: 1 }, ms);
+  }
+  assert.equal(estimator.floorMs, 300);
+});

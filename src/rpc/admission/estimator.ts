@@ -5,7 +5,7 @@
 import type { Descriptor } from "../commands/descriptor.ts";
 import { Arrivals } from "./arrivals.ts";
 import { Flow, type Sample } from "./flow.ts";
-import { INTERVALS_PER_ROUND_TRIP, isQueued } from "./thresholds.ts";
+import { HEADROOM, INTERVALS_PER_ROUND_TRIP, isQueued, SETTLED_INTERVALS } from "./thresholds.ts";
 
 /** The estimates are updated once per interval. Each flow counts in proportion to its recent requests in flight. */
 export class Estimator {
@@ -26,8 +26,6 @@ export class Estimator {
   intervalMs = 0;
   /** The mean of the flows' base latencies. It is 0 before the first response. */
   baseMs = 0;
-  /** The lowest base that has lasted for two round trips of an open window. */
-  settledBaseMs: number = Infinity;
   /** Whether the reads show that the latency of the writes is a queue. */
   isSaturated = false;
   /** Since when the window has been limited; `Infinity` while it is not. */
@@ -38,6 +36,10 @@ export class Estimator {
   fellAt: number = -Infinity;
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
+  /** The lowest base of any two round trips without a queue. */
+  #settledBaseMs = Infinity;
+  /** The latest consecutive intervals without a queue, and their lowest base. */
+  readonly #unqueued = { intervals: 0, baseMs: Infinity };
   #startedAt = -Infinity;
   /** The responses per millisecond of the latest intervals, oldest first. */
   readonly #rates: number[] = Array(INTERVALS_PER_ROUND_TRIP).fill(0);
@@ -48,7 +50,7 @@ export class Estimator {
 
   /** The latency that is known not to be a queue. An unsettled base may be that of an overload that this client joined. */
   get floorMs(): number {
-    return Math.min(this.settledBaseMs < Infinity ? this.settledBaseMs : this.distanceMs(), this.baseMs);
+    return Math.min(this.#settledBaseMs < Infinity ? this.#settledBaseMs : this.distanceMs(), this.baseMs);
   }
 
   /** The latency of a new request, if the requests in flight are all in the store's queue. */
@@ -86,6 +88,14 @@ export class Estimator {
   onEnded(sample: Sample): void {
     this.inFlight--;
     sample.flow.onEnded(sample);
+  }
+
+  /** Records an interval. The lowest base counts, because that of a client which joins an overload keeps rising. */
+  settleBase(isUnqueued: boolean): void {
+    const run = this.#unqueued;
+    run.intervals = isUnqueued ? run.intervals + 1 : 0;
+    run.baseMs = isUnqueued ? Math.min(run.baseMs, this.baseMs) : Infinity;
+    if (run.intervals >= SETTLED_INTERVALS) this.#settledBaseMs = Math.min(this.#settledBaseMs, run.baseMs);
   }
 
   /** See `BaseLatency`. */
@@ -144,7 +154,7 @@ export class Estimator {
   #haveReadsQueued(writeMs: number, budgetMs: number, now: number): boolean {
     return this.arrivals.isSurge &&
       this.#flows.some((flow) =>
-        flow?.isRead === true && now - flow.servedAt < budgetMs && flow.latencyMs < writeMs &&
+        flow?.isRead === true && now - flow.servedAt < budgetMs && flow.latencyMs * HEADROOM < writeMs &&
         isQueued(flow.latencyMs, flow.base.ms, budgetMs)
       );
   }

@@ -2,6 +2,7 @@
 // The requests to one store that share a window and a queue.
 
 import type { Deadline } from "../../async/time/deadline.ts";
+import { afterPendingIo } from "../../async/time/pending_io.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { withoutStackTrace } from "../../async/operation/rejections.ts";
 import type { Work } from "../../async/operation/work.ts";
@@ -15,7 +16,7 @@ import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
-import { NEGLIGIBLE } from "./thresholds.ts";
+import { NEGLIGIBLE, WRITE_SHARE } from "./thresholds.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
 import { Window } from "./window.ts";
 
@@ -196,7 +197,7 @@ export class Lane implements Outlet<WaitingRequest> {
         ? undefined
         : this.#deps.clock.timer(maxWaitMs, () =>
           this.queue.cancel(waiter, "timeout", "its turn did not come in time"));
-      if (this.queue.length === 0) this.#mayHaveContention = this.#lockRequests > 0;
+      if (this.queue.length === 0) this.#startBacklog();
       this.#mayHaveContention ||= waiter.flow.hasLockWaits;
       // A single call has no work until it waits.
       work.lane = this;
@@ -284,6 +285,19 @@ export class Lane implements Outlet<WaitingRequest> {
     return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
   }
 
+  #startBacklog(): void {
+    const { window, queue } = this;
+    const { clock } = this.#deps;
+    this.#mayHaveContention = this.#lockRequests > 0;
+    if (window.state !== "open" || window.polledAt === Infinity || clock.turn === undefined) return;
+    // No response can arrive while the process starts the calls of a burst.
+    window.polledAt = Infinity;
+    afterPendingIo(clock, () => {
+      window.polledAt = clock.now();
+      if (queue.length > 0) queue.dispatch(window.polledAt);
+    });
+  }
+
   #attemptOf({ command, priority, operation, attemptTimeoutMs, regionId }: AdmissionRequest): Attempt {
     const { at, startedAt } = earlierDeadline(operation);
     return {
@@ -328,7 +342,8 @@ export class Lane implements Outlet<WaitingRequest> {
     if (estimator.onServed(permit, window.budget.ms, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
       const pending = estimator.inFlight + queue.length + this.#deps.waitingBefore(this);
-      const isShedding = this.isShedding || queue.hasRejected(now);
+      const hasRejected = queue.hasRejected(now);
+      const isShedding = this.isShedding || hasRejected;
       const { weightedRoundTrips: roundTrips } = this.#transactions;
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
@@ -336,7 +351,7 @@ export class Lane implements Outlet<WaitingRequest> {
       window.budget.otherLaneMs = other?.window.state === "limited" && !other.isIdle
         ? other.window.budget.ms
         : Infinity;
-      window.onInterval({ demand, pending, isShedding, isLivelocked, roundTrips }, now);
+      window.onInterval({ demand, pending, isShedding, hasRejected, isLivelocked, roundTrips }, now);
     }
     window.onServed(permit, now);
   }
@@ -379,6 +394,3 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
   };
   return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
 }
-
-/** The part of its time that a write allows the store's queue to take. */
-const WRITE_SHARE = 0.9;

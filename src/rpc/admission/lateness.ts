@@ -7,7 +7,7 @@ import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
 import { RANKS, type Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
-import { HEADROOM, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
+import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
 import type { Window } from "./window.ts";
 
@@ -28,13 +28,15 @@ export class Lateness {
 
   /** The time that a write should have left, because it would be undetermined if it timed out. */
   get writeMs(): number {
-    const { state } = this.#window;
+    const { state, budget } = this.#window;
     if (state === "open") return 0;
-    const { expectedMs, scaledMs, leastMs, latencyMs, baseMs, inFlight } = this.#estimator;
+    const { expectedMs, scaledMs, leastMs, latencyMs, baseMs, floorMs, inFlight } = this.#estimator;
     if (state === "silent") return leastMs;
     if (state === "queued") return inFlight < MIN_OVERLOAD_REQUESTS ? 0 : Math.max(scaledMs, leastMs);
+    // At the floor, the rate shows only how much was sent.
+    const loadMs = isQueued(latencyMs, floorMs, budget.ms) ? expectedMs : scaledMs;
     // The other estimates fall as this client's requests drain, but the queue of other clients may stay.
-    return baseMs + (Math.max(latencyMs, expectedMs, baseMs) - baseMs) * WRITE_MARGIN;
+    return baseMs + (Math.max(latencyMs, loadMs, baseMs) - baseMs) * WRITE_MARGIN;
   }
 
   /** Whether a new write must wait, even if the window has room. */
@@ -114,8 +116,9 @@ export class Lateness {
 
   /** The time that a call needs under a limit, without a margin. */
   #likelyMs({ flow, request }: WaitingRequest): number {
-    const { expectedMs, scaledMs, baseMs, inFlight, rate } = this.#estimator;
-    if (flow.writesData) return expectedMs;
+    const { expectedMs, scaledMs, baseMs, inFlight, rate, usualRate } = this.#estimator;
+    // The lane's rate may still include reads that have ended.
+    if (flow.writesData) return Math.max(expectedMs, (flow.inFlight + 1) / Math.max(flow.ownRate, usualRate));
     const laterMs = Math.max(baseMs, Math.min(inFlight, this.#window.size) / rate);
     return scaledMs + laterMs * this.#laterRoundTrips(request.operation);
   }

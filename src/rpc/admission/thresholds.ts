@@ -19,6 +19,10 @@ export const MEMORY_BUDGETS = 8;
 export const MIN_OVERLOAD_REQUESTS = 8;
 /** This many requests are sent to a store without evidence that it can serve them. */
 export const MIN_OPEN_SIZE = 32;
+/** The part of its time that a write allows the store's queue to take. */
+export const WRITE_SHARE = 0.9;
+/** A load proves at most this many times its size. */
+export const MAX_GROWTH = 8;
 /** How often the estimates are updated. */
 export const INTERVALS_PER_ROUND_TRIP = 5;
 /** A latency that lasts for this many intervals has settled. */

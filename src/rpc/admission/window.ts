@@ -4,14 +4,23 @@
 
 import type { Clock } from "../../async/time/clock.ts";
 import { Budget } from "./budget.ts";
-import { burstWaitMs } from "./burst.ts";
+import { burstSendAt } from "./burst.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
 import { Lag } from "./lag.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
+import { Plateau } from "./plateau.ts";
 import { type Attempt, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
-import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS, SETTLED_INTERVALS } from "./thresholds.ts";
+import {
+  HEADROOM,
+  isQueued,
+  MAX_GROWTH,
+  MIN_OPEN_SIZE,
+  MIN_OVERLOAD_REQUESTS,
+  NOISE,
+  WRITE_SHARE,
+} from "./thresholds.ts";
 import { Variation } from "./variation.ts";
 
 /**
@@ -29,6 +38,7 @@ export interface Backlog {
   /** Those that wait, together with those in flight. */
   readonly pending: number;
   readonly isShedding: boolean;
+  readonly hasRejected: boolean;
   /** See `Livelock`. */
   readonly isLivelocked: boolean;
   /** How many times the latency each of their calls takes. */
@@ -39,10 +49,13 @@ export class Window {
   readonly budget: Budget = new Budget();
   /** In `open`, the size that responses have proven harmless. In `queued` and `limited`, the limit. */
   size = 0;
+  /** When the process first read its sockets after a burst had begun to wait; `Infinity` until then. */
+  polledAt = 0;
   readonly #estimator: Estimator;
   readonly #clock: Clock;
   readonly #silence = new Silence(this.budget);
   readonly #lag = new Lag();
+  readonly #plateau = new Plateau();
   readonly #steady = new SteadyState();
   readonly #variation = new Variation();
   #hasQueue = false;
@@ -52,7 +65,6 @@ export class Window {
   #excessAt = -Infinity;
   #queueAt = -Infinity;
   #openedAt = 0;
-  #openIntervals = 0;
   /** When the state was last confirmed, and when a request was last sent. */
   #confirmedAt = 0;
   #sentAt = 0;
@@ -73,28 +85,28 @@ export class Window {
    * @param timeLeftMs the time that the request's call has for this round trip
    */
   nextSendAt(attempt: Attempt, waitingSince: number, timeLeftMs: number): number {
-    const { inFlight } = this.#estimator;
+    const { inFlight, respondedAt } = this.#estimator;
     const { state } = this;
     if (state === "silent") {
       return this.#isSpared(attempt)
         ? -Infinity
         : this.#sentAt + this.#silence.probeIntervalMs * WAITING_PROBE_DELAY;
     }
-    if (inFlight < this.size) return -Infinity;
-    if (state !== "open") return Infinity;
-    if (this.#isUsual()) return -Infinity;
+    const hasRoom = inFlight < this.size;
+    if (state !== "open") return hasRoom ? -Infinity : Infinity;
+    if ((hasRoom && waitingSince >= respondedAt) || this.#isUsual()) return -Infinity;
     const { latencyMs, floorMs } = this.#estimator;
     const { ms: budgetMs } = this.budget;
-    const waitMs = burstWaitMs(this.#estimator, {
+    const burstAt = burstSendAt(this.#estimator, {
       provenSize: this.size,
+      openedAt: Math.max(this.#openedAt, this.polledAt),
       budgetMs,
       waitingSince,
       timeLeftMs,
     });
-    const burstAt = waitMs === 0 ? -Infinity : Math.max(waitingSince, this.#openedAt) + waitMs;
     // If the store is still slow after a silence, the whole backlog would cause the next one. It therefore waits for
     // responses as long as it has time for a whole attempt.
-    const isRecovering = waitingSince < this.#silence.endedAt + QUIET_MS &&
+    const isRecovering = !hasRoom && waitingSince < this.#silence.endedAt + QUIET_MS &&
       isQueued(latencyMs, 2 * floorMs, budgetMs);
     if (!isRecovering || inFlight < MIN_OVERLOAD_REQUESTS || timeLeftMs <= attempt.timeoutMs) return burstAt;
     return Math.max(burstAt, waitingSince + timeLeftMs - attempt.timeoutMs);
@@ -113,7 +125,8 @@ export class Window {
 
   /** Records a new request, ahead of which `waiting` others wait in the client. */
   onRequest(waiting: number, now: number): void {
-    const { latencyMs } = this.#estimator;
+    const { latencyMs, inFlight } = this.#estimator;
+    this.#plateau.onRequest(inFlight + waiting + 1, now);
     if (this.state === "open" || waiting > 0) return;
     if ((this.#silence.flow ?? this.#estimator).inFlight >= MIN_OVERLOAD_REQUESTS) return;
     if (now - this.#confirmedAt <= QUIET_MS + Math.min(latencyMs, this.budget.ms)) return;
@@ -152,6 +165,7 @@ export class Window {
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
     this.#steady.interrupt();
+    this.#plateau.interrupt(now);
     if (this.#hasQueue) this.#lag.onTimeout(this.#estimator, this.budget.ms, now);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
@@ -169,7 +183,7 @@ export class Window {
   /** Adapts to new estimates. */
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
-    const { latencyMs, jitterMs, baseMs, load, rate, usualRate, settledBaseMs } = this.#estimator;
+    const { latencyMs, jitterMs, baseMs, load, rate, usualRate } = this.#estimator;
     this.#variation.observe(this.#estimator, this.#isCongested(), this.budget.ms, now);
     this.#endUnusedLimit(backlog);
     this.#limit?.onInterval(now);
@@ -187,12 +201,13 @@ export class Window {
     this.#lag.observe(this.#estimator, { keepsUp, pending: backlog.pending }, this.budget.ms, now);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
-    if (!isSteady && this.#isExcessive(backlog)) this.#excessAt = now;
-    this.#openIntervals = state === "open" && !this.#hasQueue ? this.#openIntervals + 1 : 0;
-    if (this.#openIntervals >= SETTLED_INTERVALS) {
-      this.#estimator.settledBaseMs = Math.min(settledBaseMs, baseMs);
+    if (backlog.hasRejected || this.#estimator.isSaturated || this.#limit?.isEffective === true) {
+      this.#plateau.interrupt(now);
     }
-    if (this.#needsLimit(backlog, now)) {
+    const isBounded = this.#isBounded(backlog, now);
+    if (!isSteady && !isBounded && this.#isExcessive(backlog)) this.#excessAt = now;
+    this.#estimator.settleBase(state === "open" && !this.#hasQueue);
+    if (!isBounded && this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
       limit.drainIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
       this.size = limit.size;
@@ -210,6 +225,7 @@ export class Window {
     const grown = Math.min(rate * this.#allowedMs(), Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
     this.size = Math.max(
       grown,
+      isBounded ? backlog.pending * NOISE : 0,
       this.#isCongested() ? 0 : usualRate * this.#allowedMs(),
       MIN_OVERLOAD_REQUESTS,
     );
@@ -221,6 +237,12 @@ export class Window {
     if (this.#limit === undefined || pending > inFlight || inFlight + demand >= this.size) return;
     this.#endLimit();
     arrivals.endSurge();
+  }
+
+  /** A backlog that has stopped growing needs no reserve, and is admitted unless it clearly exceeds the capacity. */
+  #isBounded({ pending, roundTrips, isShedding }: Backlog, now: number): boolean {
+    return !isShedding && this.#plateau.isReached(this.budget.ms * roundTrips, now) &&
+      pending <= this.#capacity() / WRITE_SHARE;
   }
 
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
@@ -292,7 +314,6 @@ export class Window {
   }
 }
 
-const MAX_GROWTH = 8;
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
 const HICCUP_ROUND_TRIPS = 4;
