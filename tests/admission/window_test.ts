@@ -164,3 +164,25 @@ test("a base that rises from the start settles at its lowest value", () => {
   }
   assert.equal(estimator.floorMs, 300);
 });
+
+test("the first calls of many callers do not count as a sustained rate", () => {
+  const { estimator, estimator: { arrivals }, window } = windowWith(0);
+  const backlog = { demand: 0, isShedding: false, hasRejected: false, isLivelocked: false, roundTrips: 1 };
+  let now = 0;
+  const arrive = (calls: number): void => {
+    for (let call = 0; call < calls; call++) arrivals.onRequest(true, 2_000, now);
+  };
+  // The store serves one call per millisecond, and the base has followed its latency.
+  for (const [callers, endsAt] of [[10, 6_000], [1_800, 7_000]] as const) {
+    arrive(callers);
+    Object.assign(estimator, { inFlight: callers, latencyMs: callers, baseMs: callers, intervalMs: 100 });
+    for (; now < endsAt; now += 100) {
+      arrive(100);
+      arrivals.onInterval(arrivals.callRate, now);
+      window.onInterval({ ...backlog, pending: callers }, now);
+    }
+  }
+  arrivals.endSurge();
+  for (; now < 9_000; now += 100) arrive(150);
+  assert.equal(arrivals.isSurge, true);
+});

@@ -17,6 +17,9 @@ export class Arrivals {
   #sustainedCallRate = 0;
   /** A leaky bucket of the calls above that rate. It has no cap, because a burst is a surge for as long as it waits. */
   #excess = 0;
+  /** The pending requests of the latest interval, and their moving mean. */
+  #pending = 0;
+  #meanPending = 0;
 
   get callRate(): number {
     return this.#calls / Math.max(this.#coverage, MIN_COVERAGE);
@@ -44,6 +47,15 @@ export class Arrivals {
     // A mean that has fallen by a standard deviation is what remains of an earlier load, which may have been rejected.
     const calls = this.callRate * this.#periodMs;
     this.#servedCallRate = callRate * this.#periodMs > calls + Math.sqrt(calls) ? 0 : callRate;
+  }
+
+  /** Follows `onInterval()`. Calls that have only added to the backlog, as those of a burst do, prove no rate. */
+  onBacklog(pending: number, intervalMs: number): void {
+    this.#meanPending += (this.#pending - this.#meanPending) * (1 - Math.exp(-intervalMs / this.#periodMs));
+    this.#pending = pending;
+    const growthRate = (pending - this.#meanPending) / this.#periodMs;
+    if (growthRate <= this.callRate * (NOISE - 1)) return;
+    this.#servedCallRate = Math.min(this.#servedCallRate, Math.max(0, this.callRate - growthRate));
   }
 
   /** Records that the store has kept up in that interval. A long one was a pause, which says little about any rate. */

@@ -185,6 +185,7 @@ export class Window {
     const { state } = this;
     const { latencyMs, jitterMs, baseMs, load, rate, usualRate } = this.#estimator;
     this.#variation.observe(this.#estimator, this.#isCongested(), this.budget.ms, now);
+    this.#estimator.arrivals.onBacklog(backlog.pending, this.#estimator.intervalMs);
     this.#endUnusedLimit(backlog);
     this.#limit?.onInterval(now);
     const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
