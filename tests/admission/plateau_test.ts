@@ -67,3 +67,10 @@ test("a backlog reaches a plateau only after it has stopped growing", () => {
     assert.deepEqual([3, 5].map((periods) => plateau.isReached(riseMs, periods * riseMs)), [false, true]);
   }
 });
+
+test("a dip in a growing backlog is not a plateau", () => {
+  const plateau = new Plateau();
+  for (let pending = 1; pending <= 100; pending++) plateau.onRequest(pending, 10 * pending);
+  plateau.onRequest(75, 1_001);
+  assert.equal(plateau.isReached(1_000, 1_002), false);
+});

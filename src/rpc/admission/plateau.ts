@@ -2,7 +2,7 @@
 // Detects a backlog that has stopped growing by itself, as that of a job or of a fixed number of callers does. Its
 // latency is bounded without a limit. See `docs/contributing/admission.md`.
 
-import { HEADROOM, NOISE } from "./thresholds.ts";
+import { NOISE } from "./thresholds.ts";
 
 export class Plateau {
   /** The number of pending requests above which the backlog has risen again. */
@@ -13,7 +13,7 @@ export class Plateau {
 
   /** Records a new request, which `pending` includes. */
   onRequest(pending: number, now: number): void {
-    if (pending * HEADROOM < this.#ceiling) {
+    if (2 * pending < this.#ceiling) {
       this.#ceiling = pending;
       this.#roseAt.fill(now);
     }
