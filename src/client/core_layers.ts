@@ -122,7 +122,8 @@ export async function assembleCore(options: CoreOptions, deadline: Deadline): Pr
   const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
   const pd = await openPdCore(pdOptions, deadline);
   const distanceMs = (): number => pd.conn.channel.lowestLatencyMs ?? 0;
-  const admission = new Admission({ clock, observer, calls, onRejected: warn, distanceMs });
+  const pdLatencyMs = (): number => pd.conn.channel.timestampLatency.ms(clock.now());
+  const admission = new Admission({ clock, observer, calls, onRejected: warn, distanceMs, pdLatencyMs });
   try {
     const shared = getSharedMetadata(transport, pd);
     pd.mode.share(shared);

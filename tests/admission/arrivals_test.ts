@@ -11,46 +11,67 @@ import { Admission } from "../../src/rpc/admission/admission.ts";
 import { Arrivals } from "../../src/rpc/admission/arrivals.ts";
 import { KvGet } from "../../src/rpc/commands/descriptors.ts";
 
+function addCall(arrivals: Arrivals, periodMs: number, now: number): void {
+  arrivals.onRequest(periodMs, now);
+  arrivals.onCall(0);
+}
+
 test("a call with a long timeout does not revive the rate of earlier calls", () => {
   const arrivals = new Arrivals();
-  for (let now = 0; now < 1_000; now++) arrivals.onRequest(true, 500, now);
+  for (let now = 0; now < 1_000; now++) addCall(arrivals, 500, now);
   assert.ok(Math.abs(arrivals.callRate - 1) < 0.01, `${arrivals.callRate}`);
-  arrivals.onRequest(true, 30_000, 11_000);
+  addCall(arrivals, 30_000, 11_000);
   assert.ok(arrivals.callRate < 0.001, `${arrivals.callRate}`);
 });
 
 test("a burst after a pause is a surge long before it amounts to the calls of a usual period", () => {
   const arrivals = new Arrivals();
   for (let now = 0; now < 5_000; now++) {
-    arrivals.onRequest(true, 1_000, now);
+    addCall(arrivals, 1_000, now);
     arrivals.onInterval(arrivals.callRate, now);
     arrivals.onSustained(1);
   }
   assert.equal(arrivals.isSurge, false);
-  for (let call = 0; call < 200; call++) arrivals.onRequest(true, 1_000, 10_000);
+  for (let call = 0; call < 200; call++) addCall(arrivals, 1_000, 10_000);
   assert.equal(arrivals.isSurge, true);
 });
 
 test("the call rate that remains from a burst does not count as sustained", () => {
   const arrivals = new Arrivals();
-  arrivals.onRequest(true, 2_000, 0);
-  for (let call = 0; call < 1_000; call++) arrivals.onRequest(true, 2_000, 10_000);
+  addCall(arrivals, 2_000, 0);
+  for (let call = 0; call < 1_000; call++) addCall(arrivals, 2_000, 10_000);
   for (let now = 10_200; now <= 12_000; now += 200) {
     arrivals.onInterval(arrivals.callRate, now);
     arrivals.onSustained(200);
   }
   arrivals.endSurge();
-  for (let now = 12_000; now < 13_000; now += 5) arrivals.onRequest(true, 2_000, now);
+  for (let now = 12_000; now < 13_000; now += 5) addCall(arrivals, 2_000, now);
   assert.equal(arrivals.isSurge, true);
+});
+
+test("the batches in which a slow PD releases calls are a surge only if more calls have started", () => {
+  for (const callsPerMs of [1, 2]) {
+    const arrivals = new Arrivals();
+    for (let now = 0; now < 5_000; now++) {
+      addCall(arrivals, 1_000, now);
+      arrivals.onInterval(arrivals.callRate, now);
+      arrivals.onSustained(1);
+    }
+    for (let now = 5_400; now < 8_000; now += 400) {
+      arrivals.onRequest(1_000, now);
+      for (let ageMs = 400; ageMs > 0; ageMs -= 1 / callsPerMs) arrivals.onCall(ageMs);
+      assert.equal(arrivals.isSurge, callsPerMs > 1);
+    }
+  }
 });
 
 test("a surge is detected in a lane whose first request was a retry", () => {
   const arrivals = new Arrivals();
-  arrivals.onRequest(false, 1_000, 0);
+  arrivals.onRequest(1_000, 0);
   arrivals.onInterval(arrivals.callRate, 1);
   // The first interval has no start.
   arrivals.onSustained(Infinity);
-  for (let call = 0; call < 200; call++) arrivals.onRequest(true, 1_000, 10);
+  for (let call = 0; call < 200; call++) addCall(arrivals, 1_000, 10);
   assert.equal(arrivals.isSurge, true);
 });
 
@@ -61,6 +82,7 @@ test("a transaction is a new call at each store that it reaches", () => {
     clock,
     calls,
     distanceMs: () => 0,
+    pdLatencyMs: () => 0,
     observer: undefined,
     onRejected: assert.fail,
   });

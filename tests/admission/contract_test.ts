@@ -50,15 +50,23 @@ const REGRESSIONS = [
   450231,
   450363,
   450460,
+  // The batches in which a slow link delivered timestamps made an unchanged load look like a surge.
+  450430,
 ];
 /** The rules that a scene still breaks at the start of its overload; see "Where it falls short" in the manual. */
-const KNOWN_MISSES: Record<number, number[]> = { 5: [4, 5], 6: [4], 10: [4, 5], 1120: [5] };
+const KNOWN_MISSES: Record<number, number[]> = { 5: [4, 5], 10: [4, 5], 1120: [5] };
+/** The undetermined calls of the scenes that miss only that part of rule 4. */
+const KNOWN_UNDETERMINED: Record<number, number> = { 6: 3 };
 
 for (const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...REGRESSIONS]) {
   const scene = drawScene(seed);
   test(`scene ${seed} (${scene.theme}) keeps the contract`, SLOW, async () => {
     const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
-    const breaches = findBreaches(comparison).filter(({ rule }) => !KNOWN_MISSES[seed]?.includes(rule));
+    const undetermined = comparison.on.calls.filter(({ outcome }) => outcome === "undetermined").length;
+    const isKnown = undetermined <= (KNOWN_UNDETERMINED[seed] ?? 0);
+    const breaches = findBreaches(comparison).filter(({ rule, message }) =>
+      !KNOWN_MISSES[seed]?.includes(rule) && !(isKnown && message.endsWith("are undetermined"))
+    );
     assert.deepEqual(breaches, [], `${JSON.stringify(breaches)}\n${describeComparison(comparison)}`);
   });
 }

@@ -71,6 +71,44 @@ for (const workload of ["raw put", "read", "optimistic", "two regions"] as const
   });
 }
 
+test("the commits of a burst do not use up the time of its other transactions", SLOW, async () => {
+  const ratios = await ratiosOf(50, (seed) => burstOf(seed, "two regions"));
+  assert.ok(
+    Math.min(...ratios) >= 0.95,
+    `${ratios}`,
+  );
+});
+
+for (const workload of ["raw put", "read"] as const) {
+  test(`a few long transactions do not make a job of short calls look late (${workload})`, SLOW, async () => {
+    const ratios = await ratiosOf(16, (seed) => {
+      const draw = new Draw(seed);
+      const timeoutMs = draw.log(600, 4_000);
+      const capacity = draw.log(200, 400) * 1_000 / timeoutMs;
+      const ms = timeoutMs * draw.between(0.3, 1);
+      const rate = capacity * (1 + draw.between(0.5, 0.8) * timeoutMs / ms);
+      const load = { ...LOAD, timeoutMs };
+      return sceneOf({
+        ...{ seed, capacity, clients: [true], roundTripMs: draw.log(0.3, 5) },
+        loads: [
+          {
+            ...load,
+            workload: "long",
+            from: 0,
+            to: 4 * timeoutMs,
+            pace: { rate: capacity * draw.log(0.01, 0.025) },
+          },
+          { ...load, workload, from: 2 * timeoutMs, to: 2 * timeoutMs + ms, pace: { rate } },
+        ],
+      });
+    });
+    assert.ok(
+      Math.min(...ratios) >= 0.95,
+      `${ratios}`,
+    );
+  });
+}
+
 test("the commits of a burst do not hold up the transactions on a hot key", SLOW, async () => {
   let [successes, total] = [0, 0];
   for (let seed = 1; seed <= 4; seed++) {

@@ -18,7 +18,7 @@ import { Window } from "../../src/rpc/admission/window.ts";
 import { KvGet, RawGet } from "../../src/rpc/commands/descriptors.ts";
 
 function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
-  const estimator = new Estimator(() => 0);
+  const estimator = new Estimator(() => 0, () => 0);
   const window = new Window(estimator, new ManualClock());
   const flow = new Flow(false, false);
   const request = {
@@ -49,7 +49,7 @@ test("a short budget expires in a lane that sees only cleanup", () => {
 
 test("bursts with idle time between them are not a steady state", () => {
   const steady = new SteadyState();
-  const estimator = Object.assign(new Estimator(() => 0), { intervalMs: 30_000, latencyMs: 100 });
+  const estimator = Object.assign(new Estimator(() => 0, () => 0), { intervalMs: 30_000, latencyMs: 100 });
   for (let burst = 0; burst < 3; burst++) steady.observe(estimator, 1_000, 1_000);
   assert.equal(steady.matches(1_000, 100), false);
 });
@@ -74,7 +74,7 @@ test("a store that has fallen behind stays so while its pending requests increas
   const lag = new Lag();
   const observe = (inFlight: number, load: number, keepsUp: boolean, pending = inFlight): boolean => {
     const estimates = { inFlight, load, latencyMs: load, rate: 1, usualRate: 1 };
-    lag.observe(Object.assign(new Estimator(() => 0), estimates), { keepsUp, pending }, 1_000, 0);
+    lag.observe(Object.assign(new Estimator(() => 0, () => 0), estimates), { keepsUp, pending }, 1_000, 0);
     return lag.isFallingBehind;
   };
   assert.deepEqual([100, 150, 200].map((load) => observe(2 * load, load, false)), [false, false, true]);
@@ -170,7 +170,8 @@ test("the first calls of many callers do not count as a sustained rate", () => {
   const backlog = { demand: 0, isShedding: false, hasRejected: false, isLivelocked: false, roundTrips: 1 };
   let now = 0;
   const arrive = (calls: number): void => {
-    for (let call = 0; call < calls; call++) arrivals.onRequest(true, 2_000, now);
+    arrivals.onRequest(2_000, now);
+    for (let call = 0; call < calls; call++) arrivals.onCall(0);
   };
   // The store serves one call per millisecond, and the base has followed its latency.
   for (const [callers, endsAt] of [[10, 6_000], [1_800, 7_000]] as const) {

@@ -24,6 +24,7 @@ import type { Endpoint, HttpRequest, Metadata, Transport, WireOptions } from "..
 import { headerToError, parseHttpResponse, type PdHeaderError, withPdKind } from "../errors.ts";
 import { generatedMethod } from "../../../gen/lazy.ts";
 import type { CallScope } from "./call_scope.ts";
+import { RecentLatency } from "./recent_latency.ts";
 
 /** A Connect transport for PD calls, or a function that returns one per address. */
 export type ControlTransport = ConnectTransport | ((address: string) => ConnectTransport);
@@ -56,6 +57,8 @@ export interface LastResponse {
 export class PdChannel {
   /** The latency of the fastest successful call so far. */
   lowestLatencyMs: number | undefined;
+  /** The latency of the timestamp requests, whose responses take PD almost no time. */
+  readonly timestampLatency: RecentLatency = new RecentLatency();
   readonly #options: PdConnectionConfig;
   readonly #controlTransports = new Map<string, ConnectTransport>();
 

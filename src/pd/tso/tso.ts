@@ -335,6 +335,7 @@ export class Tso {
     this.#lastTs = timestampOf(response.physicalMs, response.logical);
     const { waiters, sentAt } = batch;
     this.#latency.record({ waiters, sentAt, address: stream.route.address, isFirst: !stream.hasResponded });
+    this.#conn.channel.timestampLatency.record(sentAt, this.#conn.environment.clock.now());
     stream.hasResponded = true;
     if (stream.isOneShot) {
       stream.rpc.end();

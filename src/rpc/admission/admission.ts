@@ -18,7 +18,7 @@ export class Admission {
   readonly #deps: LaneDeps;
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
-  constructor(deps: QueueDeps & Pick<LaneDeps, "distanceMs">) {
+  constructor(deps: QueueDeps & Pick<LaneDeps, "distanceMs" | "pdLatencyMs">) {
     this.callQueue = new CallQueue(deps);
     this.starts = new StartQueue({
       ...deps,

@@ -31,14 +31,20 @@ export class Arrivals {
   }
 
   /** @param periodMs the time that a call has for all of its round trips */
-  onRequest(isNewCall: boolean, periodMs: number, now: number): void {
+  onRequest(periodMs: number, now: number): void {
     this.#decayedAt = Math.min(this.#decayedAt, now);
     // The requests of one millisecond share a `Math.exp()`.
     if (now - this.#decayedAt >= 1) this.#decay(now);
     this.#periodMs = Math.max(1, periodMs);
-    if (!isNewCall) return;
+  }
+
+  /**
+   * Counts the request as a new call. A slow PD releases the calls of a constant rate in batches, so a call may use
+   * what the bucket has leaked since it started.
+   */
+  onCall(ageMs: number): void {
     this.#calls += 1 / this.#periodMs;
-    this.#excess++;
+    this.#excess = Math.max(this.#excess, -this.#sustainedCallRate * Math.min(ageMs, this.#periodMs)) + 1;
   }
 
   /** Records an interval, with the `callRate` at which its last request was sent. */
@@ -70,7 +76,7 @@ export class Arrivals {
   }
 
   endSurge(): void {
-    this.#excess = 0;
+    this.#excess = Math.min(0, this.#excess);
   }
 
   /** The standard deviation of a Poisson count is its square root. */
@@ -85,7 +91,7 @@ export class Arrivals {
     this.#decayedAt = now;
     this.#calls *= decay;
     this.#coverage = 1 - (1 - this.#coverage) * decay;
-    this.#excess = Math.max(0, this.#excess - this.#sustainedCallRate * NOISE * elapsedMs);
+    this.#excess -= this.#sustainedCallRate * NOISE * elapsedMs;
   }
 }
 

@@ -63,9 +63,9 @@ export class BaseLatency {
     this.#previousRate = load / latencyMs;
   }
 
-  /** Lets the next `observe()` follow the latency up to about a peak that the load has not caused. */
-  includePeak(peakMs: number): void {
-    this.ms = Math.max(this.ms, peakMs * HEADROOM);
+  /** Lets the next `observe()` follow the latency up to one that the load has not caused. */
+  include(latencyMs: number): void {
+    this.ms = Math.max(this.ms, latencyMs);
   }
 
   forgetAdopted(): void {

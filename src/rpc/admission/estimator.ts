@@ -5,13 +5,22 @@
 import type { Descriptor } from "../commands/descriptor.ts";
 import { Arrivals } from "./arrivals.ts";
 import { Flow, type Sample } from "./flow.ts";
-import { HEADROOM, INTERVALS_PER_ROUND_TRIP, isQueued, SETTLED_INTERVALS } from "./thresholds.ts";
+import {
+  HEADROOM,
+  INTERVALS_PER_ROUND_TRIP,
+  isQueued,
+  MIN_OVERLOAD_REQUESTS,
+  SETTLED_INTERVALS,
+} from "./thresholds.ts";
 
 /** The estimates are updated once per interval. Each flow counts in proportion to its recent requests in flight. */
 export class Estimator {
   readonly arrivals: Arrivals = new Arrivals();
   /** See `LaneDeps`. */
   readonly distanceMs: () => number;
+  readonly #pdLatencyMs: () => number;
+  /** The round trip of a link that has become slower for both PD and this store, and otherwise 0. */
+  slowLinkMs = 0;
   inFlight = 0;
   /** The means of the requests that were last served; see `Sample`. */
   latencyMs = 0;
@@ -44,13 +53,15 @@ export class Estimator {
   /** The responses per millisecond of the latest intervals, oldest first. */
   readonly #rates: number[] = Array(INTERVALS_PER_ROUND_TRIP).fill(0);
 
-  constructor(distanceMs: () => number) {
+  constructor(distanceMs: () => number, pdLatencyMs: () => number) {
     this.distanceMs = distanceMs;
+    this.#pdLatencyMs = pdLatencyMs;
   }
 
   /** The latency that is known not to be a queue. An unsettled base may be that of an overload that this client joined. */
   get floorMs(): number {
-    return Math.min(this.#settledBaseMs < Infinity ? this.#settledBaseMs : this.distanceMs(), this.baseMs);
+    const lowestMs = this.#settledBaseMs < Infinity ? this.#settledBaseMs : this.distanceMs();
+    return Math.min(Math.max(lowestMs, this.slowLinkMs), this.baseMs);
   }
 
   /** The latency of a new request, if the requests in flight are all in the store's queue. */
@@ -130,10 +141,13 @@ export class Estimator {
   #measureFlows(budgetMs: number, now: number): void {
     this.isSaturated = false;
     for (const flow of this.#flows) flow?.measure();
+    this.#measureLink(budgetMs);
     for (const flow of this.#flows) {
       if (flow === undefined || flow.totalServed === 0 || flow.load + flow.inFlight === 0) continue;
       const latencyMs = Math.max(flow.latencyMs, flow.waitedMs(now));
-      const isSaturated = flow.writesData && this.#haveReadsQueued(latencyMs, budgetMs, now);
+      // Without a measured load, a few writes would stand for the rate of the whole lane.
+      const hasLoad = flow.load > 0 || flow.peak >= MIN_OVERLOAD_REQUESTS;
+      const isSaturated = flow.writesData && hasLoad && this.#haveReadsQueued(latencyMs, budgetMs, now);
       if (isSaturated) {
         flow.latencyMs = latencyMs;
         flow.load ||= 1;
@@ -142,9 +156,20 @@ export class Estimator {
       if (flow.served === 0) continue;
       flow.peaks.observe(flow, budgetMs, now);
       this.fellAt = Math.max(this.fellAt, flow.peaks.fellAt);
-      if (!isSaturated) flow.base.includePeak(flow.peaks.recurringMs(this.inFlight));
+      if (!isSaturated) flow.base.include(flow.peaks.recurringMs(this.inFlight) * HEADROOM);
       flow.base.observe(flow, this, !isSaturated && flow.sentAt <= this.limitedAt);
     }
+  }
+
+  /** A store's queue does not delay PD, and a slow PD does not delay the store. What delays both is the link. */
+  #measureLink(budgetMs: number): void {
+    const pdMs = this.#pdLatencyMs();
+    this.slowLinkMs = 0;
+    if (!isQueued(pdMs, this.distanceMs(), budgetMs)) return;
+    const flows = this.#flows.filter((flow): flow is Flow => flow !== undefined && flow.served > 0);
+    if (flows.some(({ latencyMs }) => latencyMs * HEADROOM < pdMs)) return;
+    this.slowLinkMs = pdMs;
+    for (const { base } of flows) base.include(pdMs);
   }
 
   /**

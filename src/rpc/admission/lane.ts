@@ -9,6 +9,7 @@ import type { Work } from "../../async/operation/work.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
+import { KvBatchRollback } from "../commands/descriptors.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import type { Flow, Sample } from "./flow.ts";
@@ -23,6 +24,8 @@ import { Window } from "./window.ts";
 export interface LaneDeps extends QueueDeps {
   /** The client's round trip to the cluster, without the queue of any store. It is 0 if unknown. */
   readonly distanceMs: () => number;
+  /** The current round trip to PD. It is 0 if unknown. */
+  readonly pdLatencyMs: () => number;
   /** Returns the other lane of the same store. */
   readonly otherLane: (lane: Lane) => Lane | undefined;
   /** Called when a transaction sends its first request. */
@@ -138,13 +141,13 @@ export class Lane implements Outlet<WaitingRequest> {
   #successes = 0;
   /** The pending requests that can wait for a lock in the store. */
   #lockRequests = 0;
-  /** Whether a request has taken, checked or rolled back a lock since the queue was last empty. */
+  /** Whether a request has shown that calls may be waiting for locks, since the queue was last empty. */
   #mayHaveContention = false;
 
   constructor(labels: Lane["labels"], deps: LaneDeps) {
     this.labels = labels;
     this.#deps = deps;
-    this.estimator = new Estimator(deps.distanceMs);
+    this.estimator = new Estimator(deps.distanceMs, deps.pdLatencyMs);
     this.window = new Window(this.estimator, deps.clock);
     this.lateness = new Lateness(this.estimator, this.window, this.#transactions);
     this.queue = new AdmissionQueue<WaitingRequest>(this, deps);
@@ -167,7 +170,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const rank = rankOf(priority);
     if (work?.isTransaction === true) {
       this.#transactions.onRequest(work, command, this.#weightOf(attempt.flow), now);
-    }
+    } else if (!command.cost.endsLocks) this.#transactions.countRoundTrip(true);
     const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
     if (rank === RANKS.low) window.budget.onLowPriority(now);
@@ -177,11 +180,13 @@ export class Lane implements Outlet<WaitingRequest> {
     const isNewCall = !command.cost.endsLocks &&
       (work === undefined ? operation.attempts === 0 : work.lane !== this);
     if (work !== undefined) work.lane = this;
-    estimator.arrivals.onRequest(isNewCall, window.budget.ms * this.#transactions.weightedRoundTrips, now);
+    const deadline = earlierDeadline(operation);
+    estimator.arrivals.onRequest(window.budget.ms * this.#transactions.weightedRoundTrips, now);
+    if (isNewCall) estimator.arrivals.onCall(now - deadline.startedAt);
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData &&
-      this.lateness.holdsWrite(attempt.flow, earlierDeadline(operation).at - now);
+      this.lateness.holdsWrite(attempt.flow, deadline.at - now);
     const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
       (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(rank), now));
@@ -198,7 +203,8 @@ export class Lane implements Outlet<WaitingRequest> {
         : this.#deps.clock.timer(maxWaitMs, () =>
           this.queue.cancel(waiter, "timeout", "its turn did not come in time"));
       if (this.queue.length === 0) this.#startBacklog();
-      this.#mayHaveContention ||= waiter.flow.hasLockWaits;
+      // A rollback also follows a transaction that this queue has rejected.
+      this.#mayHaveContention ||= waiter.flow.hasLockWaits && waiter.command !== KvBatchRollback;
       // A single call has no work until it waits.
       work.lane = this;
       if (!work.isStarted) work.addWaiting(waiter);
@@ -248,23 +254,26 @@ export class Lane implements Outlet<WaitingRequest> {
     );
   }
 
+  /** Too high an estimate would start the shedding, and make the oldest calls fail although all had time. */
   drainMs(count: number): number {
     if (this.window.state !== "limited") return 0;
     const calls = count + this.#deps.waitingBefore(this);
-    return calls * this.#transactions.roundTrips / this.estimator.rate;
+    return calls * this.#transactions.meanRoundTrips / this.estimator.rate;
   }
 
   neededMs(waiter: WaitingRequest): number {
     const { queue } = this;
     const others = Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1);
-    return this.lateness.neededMs(waiter, others + this.#deps.waitingBefore(this));
+    return this.lateness.neededMs(waiter, others + this.#deps.waitingBefore(this), queue.isShedding);
   }
 
   /** Keeps the background commits of a burst's first transactions from using up the time of the others. */
   yieldsTo({ request, queuedAt, expiresAt }: WaitingRequest, other: WaitingRequest): boolean {
-    return !this.#mayHaveContention && request.command.cost.endsLocks && other.isStarted &&
-      other.flow.writesData &&
-      other.rank <= rankOf(request.priority) && other.queuedAt < queuedAt && other.expiresAt < expiresAt;
+    if (this.#mayHaveContention || !request.command.cost.endsLocks) return false;
+    if (other.rank > rankOf(request.priority) || other.expiresAt >= expiresAt) return false;
+    // A lasting overload always has older calls, behind which the commits would pile up.
+    if (!this.queue.isShedding && !request.operation.work.isTransaction) return other.startedAt < queuedAt;
+    return other.isStarted && other.flow.writesData && other.queuedAt < queuedAt;
   }
 
   pass(waiter: WaitingRequest, now: number): void {

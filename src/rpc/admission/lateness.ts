@@ -55,15 +55,18 @@ export class Lateness {
    * A waiter with less time left is rejected.
    * @param alternatives how many other calls wait, and could use its place
    */
-  neededMs(waiter: WaitingRequest, alternatives: number): number {
+  neededMs(waiter: WaitingRequest, alternatives: number, isShedding: boolean): number {
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
+    const { roundTrips, meanRoundTrips } = this.#transactions;
     // An estimate can exceed the timeout of an attempt, but no request does.
-    const attempts = waiter.flow.writesData ? 1 : this.#transactions.roundTrips;
+    const attempts = waiter.flow.writesData ? 1 : roundTrips;
     const ms = Math.min(this.#estimateMs(waiter), waiter.timeoutMs * attempts);
     if (this.#window.state !== "limited") return ms;
+    // While all waiters can be served, rejecting a read makes room for no other call.
+    if (!isShedding && !waiter.flow.writesData) return Math.min(ms, this.#likelyMs(waiter, meanRoundTrips));
     // A margin costs nothing only while other calls keep the store busy. Beyond that, it would reject a whole burst.
-    return Math.min(ms, this.#likelyMs(waiter) + alternatives / this.#estimator.rate);
+    return Math.min(ms, this.#likelyMs(waiter, roundTrips) + alternatives / this.#estimator.rate);
   }
 
   /**
@@ -75,7 +78,8 @@ export class Lateness {
     const { state, size } = this.#window;
     const { inFlight, latencyMs } = this.#estimator;
     if (state !== "queued" || inFlight + waiting > size * OVERSHOOT) return Infinity;
-    return expiresAt - latencyMs * OVERSHOOT * (1 + this.#laterRoundTrips(request.operation));
+    const roundTrips = 1 + laterRoundTrips(request.operation, this.#transactions.roundTrips);
+    return expiresAt - latencyMs * OVERSHOOT * roundTrips;
   }
 
   /**
@@ -110,17 +114,13 @@ export class Lateness {
       inFlight >= Math.max(MIN_OPEN_SIZE, ownRate * Math.min(leftMs / WRITE_MARGIN, budget.ms));
   }
 
-  #laterRoundTrips({ work }: Operation): number {
-    return work.isTransaction ? Math.max(0, this.#transactions.roundTrips - work.roundTrips) : 0;
-  }
-
   /** The time that a call needs under a limit, without a margin. */
-  #likelyMs({ flow, request }: WaitingRequest): number {
+  #likelyMs({ flow, request }: WaitingRequest, roundTrips: number): number {
     const { expectedMs, scaledMs, baseMs, inFlight, rate, usualRate } = this.#estimator;
     // The lane's rate may still include reads that have ended.
     if (flow.writesData) return Math.max(expectedMs, (flow.inFlight + 1) / Math.max(flow.ownRate, usualRate));
     const laterMs = Math.max(baseMs, Math.min(inFlight, this.#window.size) / rate);
-    return scaledMs + laterMs * this.#laterRoundTrips(request.operation);
+    return scaledMs + laterMs * laterRoundTrips(request.operation, roundTrips);
   }
 
   #estimateMs({ request: { command, operation }, rank, isStarted }: WaitingRequest): number {
@@ -133,6 +133,11 @@ export class Lateness {
     if (operation.work.isTransaction && !isStarted) return this.transactionMs;
     return command.isWrite ? this.writeMs : baseMs;
   }
+}
+
+/** The round trips that follow a request, if its transaction has `total` of them. */
+function laterRoundTrips({ work }: Operation, total: number): number {
+  return work.isTransaction ? Math.max(0, total - work.roundTrips) : 0;
 }
 
 /** Under a limit, a write is sent only with this many times the expected queueing delay left. */

@@ -19,8 +19,8 @@ export class Limit {
   readonly #estimator: Estimator;
   readonly #budget: Budget;
   readonly #variation: Variation;
-  /** The latency that this limit does not try to remove: the estimator's floor, or an adopted latency. */
-  #baseMs: number;
+  /** The latency that yielding has not lowered. It is 0 until an adoption, and after the start of a drain. */
+  #adoptedMs = 0;
   /** The estimator's latency, without the changes that its jitter explains. */
   #latencyMs: number;
   /** Set from an adoption until the latency meets the floor's target. */
@@ -38,7 +38,6 @@ export class Limit {
     this.#variation = variation;
     this.rate = estimator.rate;
     this.#latencyMs = estimator.latencyMs;
-    this.#baseMs = estimator.floorMs;
     this.#restart(now);
   }
 
@@ -62,7 +61,7 @@ export class Limit {
     const decay = Math.exp(-intervalMs / budgetMs);
     this.rate = Math.max(provenRate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
     if (latencyMs < Math.min(this.#baseMs * NOISE, budgetMs)) this.#adoption?.onBaseLatency(this.#estimator);
-    this.#baseMs = Math.min(this.#baseMs, this.#latencyMs);
+    this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
     if (latencyMs < this.#targetMs * NOISE) {
       if (this.#baseMs <= floorMs) this.#adoption = undefined;
       return this.#restart(now);
@@ -84,9 +83,14 @@ export class Limit {
     const budgets = this.#adoption?.isConfirmed === true ? CONFIRMED_PERIOD_BUDGETS : DRAIN_PERIOD_BUDGETS;
     const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * budgets));
     if (wallNow % periodMs >= intervalMs) return;
-    this.#baseMs = floorMs;
+    this.#adoptedMs = 0;
     this.#restart(now);
     this.#isDraining = true;
+  }
+
+  /** The latency that this limit does not try to remove. */
+  get #baseMs(): number {
+    return Math.max(this.#estimator.floorMs, this.#adoptedMs);
   }
 
   /** The latency at which the window aims. */
@@ -94,7 +98,8 @@ export class Limit {
     const { ms: budgetMs } = this.#budget;
     const baseMs = this.#baseMs;
     // Unlike their bases, the distance gives the clients of a store the same queue to aim at.
-    const nearMs = Math.min(this.#estimator.distanceMs(), baseMs) + targetQueueMs(this.#budget.storeMs);
+    const distanceMs = Math.max(this.#estimator.distanceMs(), this.#estimator.slowLinkMs);
+    const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(this.#budget.storeMs);
     const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }
@@ -127,7 +132,7 @@ export class Limit {
 
   #adopt(now: number): void {
     this.#estimator.adoptBase();
-    this.#baseMs = this.#latencyMs;
+    this.#adoptedMs = this.#latencyMs;
     (this.#adoption ??= new Adoption()).onAdopted(this.#estimator.rate, this.#isDraining);
     this.#restart(now);
   }

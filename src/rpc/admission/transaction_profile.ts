@@ -12,6 +12,8 @@ export class TransactionProfile {
   elsewhereMs = 0;
   /** The base latency of their mean request as a part of the lane's. It is below 1 if only writes are slow. */
   #weight = 1;
+  /** The share of the recent round trips that were the first of their call. */
+  #firstShare = 1;
   #updatedAt = 0;
   /** When a transaction last needed that many round trips. */
   #confirmedAt = 0;
@@ -21,7 +23,16 @@ export class TransactionProfile {
     return Math.max(1, this.roundTrips * this.#weight);
   }
 
-  /** Records a new request. One that is parallel to another, a retry or cleanup adds no round trip. */
+  /** The round trips of the lane's mean call. Unlike `roundTrips`, a few long transactions hardly raise it. */
+  get meanRoundTrips(): number {
+    return Math.min(this.roundTrips, 1 / this.#firstShare);
+  }
+
+  countRoundTrip(isFirst: boolean): void {
+    this.#firstShare += (Number(isFirst) - this.#firstShare) * FIRST_SHARE_GAIN;
+  }
+
+  /** Records a new request of a transaction. One that is parallel to another, a retry or cleanup adds no round trip. */
   onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, weight: number, now: number): void {
     if (work.idleSince === undefined || cost.endsLocks) return;
     work.elsewhereMs += now - work.idleSince;
@@ -33,6 +44,7 @@ export class TransactionProfile {
     const age = Math.min(1, (now - this.#updatedAt) / timeoutMs);
     this.#updatedAt = now;
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
+    this.countRoundTrip(work.roundTrips === 0);
     const excess = ++work.roundTrips - this.roundTrips;
     if (excess >= 0) this.#confirmedAt = now;
     // The first requests of transactions that run in step do not show that they have become shorter.
@@ -57,4 +69,5 @@ export class TransactionProfile {
 
 const FAST_GAIN = 1 / 4;
 const MEAN_GAIN = 1 / 8;
+const FIRST_SHARE_GAIN = 1 / 32;
 const SLOW_GAIN = 1 / 256;
