@@ -46,16 +46,21 @@ for (const workload of ["read", "write", "optimistic"] as const) {
 }
 
 test("the floor rises only by a latency that PD and the store share", () => {
-  const floorMs = (pdMs: number, storeMs: number): number => {
+  const floorMs = (pdMs: number, ...storeMs: number[]): number => {
     const estimator = new Estimator(() => 1, () => pdMs);
     const flow = estimator.flow(KvGet);
-    const sequence = estimator.onSent(flow, 0);
-    const sample = { flow, sequence, sentAt: 0, load: 1, flowLoad: 1, servedBefore: 0, callRate: 0 };
-    estimator.onEnded(sample);
-    estimator.onServed(sample, 1_000, storeMs);
+    let now = 0;
+    for (const [servedBefore, ms] of storeMs.entries()) {
+      const sequence = estimator.onSent(flow, now);
+      const sample = { flow, sequence, sentAt: now, load: 1, flowLoad: 1, servedBefore, callRate: 0 };
+      estimator.onEnded(sample);
+      estimator.onServed(sample, 1_000, now += ms);
+    }
     return estimator.floorMs;
   };
   assert.deepEqual([floorMs(200, 500), floorMs(200, 100), floorMs(2, 500)], [200, 1, 1]);
+  // The store's queue has grown beyond the latency of a slow PD.
+  assert.equal(floorMs(200, 100, 500), 1);
 });
 
 test("the latency of PD ignores a single slow response, and expires", () => {

@@ -21,6 +21,8 @@ export class Estimator {
   readonly #pdLatencyMs: () => number;
   /** The round trip of a link that has become slower for both PD and this store, and otherwise 0. */
   slowLinkMs = 0;
+  /** Whether the store has been faster than PD since PD became slow. */
+  #isOnlyPdSlow = false;
   inFlight = 0;
   /** The means of the requests that were last served; see `Sample`. */
   latencyMs = 0;
@@ -161,13 +163,17 @@ export class Estimator {
     }
   }
 
-  /** A store's queue does not delay PD, and a slow PD does not delay the store. What delays both is the link. */
+  /** A slow link delays every response of both PD and the store, so one faster interval disproves it. */
   #measureLink(budgetMs: number): void {
     const pdMs = this.#pdLatencyMs();
     this.slowLinkMs = 0;
-    if (!isQueued(pdMs, this.distanceMs(), budgetMs)) return;
+    if (!isQueued(pdMs, this.distanceMs(), budgetMs)) {
+      this.#isOnlyPdSlow = false;
+      return;
+    }
     const flows = this.#flows.filter((flow): flow is Flow => flow !== undefined && flow.served > 0);
-    if (flows.some(({ latencyMs }) => latencyMs * HEADROOM < pdMs)) return;
+    this.#isOnlyPdSlow ||= flows.some(({ latencyMs }) => latencyMs * HEADROOM < pdMs);
+    if (this.#isOnlyPdSlow) return;
     this.slowLinkMs = pdMs;
     for (const { base } of flows) base.include(pdMs);
   }

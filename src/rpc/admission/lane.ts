@@ -271,9 +271,11 @@ export class Lane implements Outlet<WaitingRequest> {
   yieldsTo({ request, queuedAt, expiresAt }: WaitingRequest, other: WaitingRequest): boolean {
     if (this.#mayHaveContention || !request.command.cost.endsLocks) return false;
     if (other.rank > rankOf(request.priority) || other.expiresAt >= expiresAt) return false;
+    if (other.isStarted && other.flow.writesData && other.queuedAt < queuedAt) return true;
+    if (request.operation.work.isTransaction) return false;
     // A lasting overload always has older calls, behind which the commits would pile up.
-    if (!this.queue.isShedding && !request.operation.work.isTransaction) return other.startedAt < queuedAt;
-    return other.isStarted && other.flow.writesData && other.queuedAt < queuedAt;
+    return !this.queue.isShedding && other.startedAt < queuedAt &&
+      other.expiresAt < queuedAt + request.attemptTimeoutMs;
   }
 
   pass(waiter: WaitingRequest, now: number): void {
