@@ -38,13 +38,13 @@ test("the first client to yield does not send writes that would time out", { tim
 });
 
 for (let seed = 1; seed <= 6; seed++) {
-  test(`writes stay determined when a store slows down under an unchanged load (seed ${seed})`, {
+  test(`a store that slows down under an unchanged load is limited once writes time out (seed ${seed})`, {
     timeout: 300_000,
   }, async () => {
     const draw = new Draw(seed);
     const timeoutMs = draw.log(800, 5_000);
     const capacity = draw.log(200, 600) * 1_000 / timeoutMs;
-    const period = { from: 0, to: 7 * timeoutMs };
+    const period = { from: 0, to: 12 * timeoutMs };
     const slowdown = draw.log(2, 4);
     const { calls } = await runScene({
       ...{ seed, clients: [true], capacity, offered: 0.75, ...period, theme: "free" },
@@ -56,8 +56,12 @@ for (let seed = 1; seed <= 6; seed++) {
       }],
       disturbance: { kind: "slow store", from: 3 * timeoutMs, to: period.to, slowdown, delayMs: 0 },
     }, true);
-    assert.ok(calls.some(({ outcome }) => outcome === "overloaded"));
-    assert.equal(calls.filter(({ outcome }) => outcome === "undetermined").length, 0);
+    // Rule 1 wins until the first timeout, because `ramp_test.ts` has scenes that look the same and lose no call.
+    const undetermined = calls.filter(({ outcome }) => outcome === "undetermined");
+    const limitedAt = (undetermined[0]?.endedAt ?? 0) + timeoutMs / 4;
+    assert.equal(undetermined.filter(({ startedAt }) => startedAt > limitedAt).length, 0);
+    const later = calls.filter(({ endedAt }) => endedAt > period.to - 4 * timeoutMs && endedAt < period.to);
+    assert.ok(countOk(later) >= 0.8 * capacity / slowdown * 4 * timeoutMs / 1_000, `${countOk(later)}`);
   });
 }
 
@@ -87,5 +91,30 @@ for (let seed = 1; seed <= 8; seed++) {
     const later = calls.filter(({ startedAt }) => startedAt > limitedAt);
     assert.equal(later.filter(({ outcome }) => outcome === "undetermined").length, 0);
     assert.ok(countOk(later) >= 0.8 * later.length / offered, `${countOk(later)} of ${later.length}`);
+  });
+}
+
+for (let seed = 1; seed <= 6; seed++) {
+  test(`the clients of a store that slows down do not flood it in turns (seed ${seed})`, {
+    timeout: 300_000,
+  }, async () => {
+    const clients = Array.from({ length: 8 }, () => true);
+    const load = {
+      ...LOAD,
+      workload: "raw put",
+      timeoutMs: 1_000,
+      from: 0,
+      to: 18_000,
+      pace: { rate: 30 },
+    } as const;
+    const loads = clients.map((_, client) => ({ ...load, client }));
+    const { calls } = await runScene({
+      ...sceneOf({ seed, clients, capacity: 480, roundTripMs: 1, loads }),
+      disturbance: { kind: "slow store", from: 3_000, to: load.to, slowdown: 4, delayMs: 0 },
+    }, true);
+    const later = calls.filter(({ startedAt }) => startedAt > 8_000);
+    const undetermined = later.filter(({ outcome }) => outcome === "undetermined").length;
+    assert.ok(undetermined < later.length / 1_000, `${undetermined} of ${later.length}`);
+    assert.ok(countOk(later) >= 0.8 * later.length / 2, `${countOk(later)} of ${later.length}`);
   });
 }

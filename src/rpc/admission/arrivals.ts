@@ -2,7 +2,7 @@
 // Tells a *surge* of this client's calls from a slower store or link. Both raise the latency and the requests in
 // flight, but only a surge raises the rate at which calls arrive. See `docs/contributing/admission.md`.
 
-import { INTERVALS_PER_ROUND_TRIP, MEMORY_BUDGETS, NOISE, PEAK_DEVIATIONS } from "./thresholds.ts";
+import { HEADROOM, INTERVALS_PER_ROUND_TRIP, MEMORY_BUDGETS, NOISE, PEAK_DEVIATIONS } from "./thresholds.ts";
 
 export class Arrivals {
   /** A moving mean per millisecond. */
@@ -13,6 +13,8 @@ export class Arrivals {
   #decayedAt = Infinity;
   /** The call rate when the request that was served last was sent, or 0 if it has fallen since. */
   #servedCallRate = 0;
+  /** The moving mean of the call rates with which the store has kept up. */
+  #meanCallRate = 0;
   /** The highest recent call rate that the store has sustained. */
   #sustainedCallRate = 0;
   /** A leaky bucket of the calls above that rate. It has no cap, because a burst is a surge for as long as it waits. */
@@ -28,6 +30,14 @@ export class Arrivals {
   /** Whether more calls arrive than the store has sustained, and than chance explains. */
   get isSurge(): boolean {
     return this.#excess >= this.#toleratedExcess;
+  }
+
+  /**
+   * Whether the call rate is above its earlier mean. Below an earlier peak, that is not a surge. It can still be an
+   * overload, because TiKV serves a burst faster than a steady load.
+   */
+  get hasRisen(): boolean {
+    return this.callRate > this.#meanCallRate * HEADROOM;
   }
 
   /** @param periodMs the time that a call has for all of its round trips */
@@ -70,6 +80,7 @@ export class Arrivals {
     const remembered = this.#sustainedCallRate * Math.exp(-periods / MEMORY_BUDGETS);
     // The first requests of an overload find no queue either, so a rate counts in full only after a while.
     const proof = Math.min(intervalMs / Math.min(this.#periodMs / 2, PROOF_MS), 1 / INTERVALS_PER_ROUND_TRIP);
+    this.#meanCallRate += (this.#servedCallRate - this.#meanCallRate) * proof / 2;
     const provenRate = remembered + this.#servedCallRate * proof;
     this.#sustainedCallRate = Math.max(remembered, Math.min(this.#servedCallRate, provenRate));
     if (this.callRate <= this.#sustainedCallRate * NOISE) this.endSurge();

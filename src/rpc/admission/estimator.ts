@@ -43,8 +43,6 @@ export class Estimator {
   limitedAt: number = Infinity;
   /** When the store last responded, even with an error. */
   respondedAt: number = -Infinity;
-  /** The latest `Peaks.fellAt` of any flow. */
-  fellAt: number = -Infinity;
   /** By priority and kind, with holes. */
   readonly #flows: (Flow | undefined)[] = [];
   /** The lowest base of any two round trips without a queue. */
@@ -157,7 +155,6 @@ export class Estimator {
       }
       if (flow.served === 0) continue;
       flow.peaks.observe(flow, budgetMs, now);
-      this.fellAt = Math.max(this.fellAt, flow.peaks.fellAt);
       if (!isSaturated) flow.base.include(flow.peaks.recurringMs(this.inFlight) * HEADROOM);
       flow.base.observe(flow, this, !isSaturated && flow.sentAt <= this.limitedAt);
     }

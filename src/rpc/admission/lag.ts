@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// Detects a store that is falling behind a load that it used to sustain. See `docs/contributing/admission.md`.
+// Detects a store that is falling behind a load that it used to sustain. Until requests time out, its growing queue
+// looks exactly like a rising latency that will stop in time. See `docs/contributing/admission.md`.
 
 import type { Estimator } from "./estimator.ts";
 import {
   HEADROOM,
+  INTERVALS_PER_ROUND_TRIP,
   MIN_OVERLOAD_REQUESTS,
-  NEGLIGIBLE,
   NOISE,
   PEAK_DEVIATIONS,
-  SILENT_SHARE,
 } from "./thresholds.ts";
 
 export interface LagInterval {
@@ -25,44 +25,35 @@ export class Lag {
   #fillingSince = Infinity;
   #growingIntervals = 0;
   #latencyMs = 0;
-  /** How often the latency and the load have risen together since the latency last fell, and to what. */
-  #climb = { steps: 0, latencyMs: 0, load: 0 };
+  /** The share of the latest requests that timed out, since the store last kept up. */
+  #timeoutShare = 0;
 
   /** Records an interval. */
   observe(estimator: Estimator, { keepsUp, pending }: LagInterval, budgetMs: number, now: number): void {
-    const { latencyMs, inFlight, load } = estimator;
+    const { latencyMs, inFlight, load, arrivals } = estimator;
     this.#growingIntervals = latencyMs > this.#latencyMs && isGrowing(estimator)
       ? this.#growingIntervals + 1
       : 0;
     this.#latencyMs = latencyMs;
-    this.#observeClimb(estimator, budgetMs);
     // A store that serves out of order is too noisy to show a steady growth. However, a latency step that calls survive
     // raises the requests in flight for less than a budget.
     this.#fillingSince = !keepsUp && isFilling(inFlight, load) ? Math.min(this.#fillingSince, now) : Infinity;
     const hasGrown = this.#growingIntervals >= GROWING_INTERVALS || now - this.#fillingSince > budgetMs;
-    // A late batch of responses can raise the base for an interval, although the backlog still grows.
-    if (keepsUp) this.isFallingBehind &&= isFilling(pending, load);
-    else this.isFallingBehind ||= hasGrown;
+    if (keepsUp) {
+      this.#timeoutShare = 0;
+      // A late batch of responses can raise the base for an interval, although the backlog still grows.
+      this.isFallingBehind &&= isFilling(pending, load);
+    } else this.isFallingBehind ||= hasGrown && arrivals.hasRisen;
   }
 
-  /**
-   * Records a timeout in a store that has a queue. A mild overload grows too slowly for `observe()` to tell it from
-   * chance, or from a neighbor that will stop in time.
-   */
-  onTimeout({ latencyMs, inFlight, respondedAt }: Estimator, budgetMs: number, now: number): void {
-    const isServing = now - respondedAt < budgetMs * SILENT_SHARE;
-    this.isFallingBehind ||= isServing && this.#climb.steps >= CLIMB_STEPS &&
-      latencyMs * HEADROOM > budgetMs &&
-      inFlight >= MIN_OVERLOAD_REQUESTS;
+  onServed(inFlight: number): void {
+    if (this.#timeoutShare > 0) this.#timeoutShare *= 1 - gainOf(inFlight);
   }
 
-  #observeClimb({ latencyMs, load }: Estimator, budgetMs: number): void {
-    const last = this.#climb;
-    if (latencyMs * HEADROOM < last.latencyMs || latencyMs < budgetMs * NEGLIGIBLE) {
-      this.#climb = { steps: 0, latencyMs, load };
-    } else if (latencyMs > last.latencyMs * NOISE && load > last.load) {
-      this.#climb = { steps: last.steps + 1, latencyMs, load };
-    }
+  /** Records a timeout in a store that has a queue. */
+  onTimeout(inFlight: number): void {
+    this.#timeoutShare += (1 - this.#timeoutShare) * gainOf(inFlight);
+    this.isFallingBehind ||= this.#timeoutShare > TIMEOUT_SHARE && inFlight >= MIN_OVERLOAD_REQUESTS;
   }
 }
 
@@ -76,5 +67,10 @@ function isGrowing({ inFlight, load, rate, usualRate }: Estimator): boolean {
   return isFilling(inFlight, load) && rate < usualRate * HEADROOM && usualRate < rate * HEADROOM;
 }
 
+/** Averages over the requests of about one interval. */
+function gainOf(inFlight: number): number {
+  return 1 / Math.max(inFlight / INTERVALS_PER_ROUND_TRIP, MIN_OVERLOAD_REQUESTS);
+}
+
 const GROWING_INTERVALS = 3;
-const CLIMB_STEPS = 5;
+const TIMEOUT_SHARE = 1 / 4;

@@ -5,8 +5,8 @@
 import { Adoption } from "./adoption.ts";
 import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
-import { FALL_RATIO, HEADROOM, NOISE } from "./thresholds.ts";
-import type { Variation } from "./variation.ts";
+import { HEADROOM, NOISE } from "./thresholds.ts";
+import { Trial } from "./trial.ts";
 
 /** Above the longest usual round trip. */
 export const MAX_TARGET_MS = 600;
@@ -14,11 +14,9 @@ export const MAX_TARGET_MS = 600;
 export class Limit {
   /** The maximum of the estimator's rate. It decays only while the latency exceeds the target. */
   rate: number;
-  /** Whether the latency has fallen since this limit began, as it does in an overload but not after a latency step. */
-  isEffective = false;
+  readonly trial: Trial = new Trial();
   readonly #estimator: Estimator;
   readonly #budget: Budget;
-  readonly #variation: Variation;
   /** The latency that yielding has not lowered. It is 0 until an adoption, and after the start of a drain. */
   #adoptedMs = 0;
   /** The estimator's latency, without the changes that its jitter explains. */
@@ -26,16 +24,14 @@ export class Limit {
   /** Set from an adoption until the latency meets the floor's target. */
   #adoption: Adoption | undefined;
   #isDraining = false;
-  #highestMs = 0;
   /** When the latency last met the target, and the rate at that time. */
   readonly #met = { at: 0, rate: 0 };
   /** Since when the latency has stayed the same. */
   readonly #level = { at: 0, latencyMs: 0 };
 
-  constructor(estimator: Estimator, budget: Budget, variation: Variation, now: number) {
+  constructor(estimator: Estimator, budget: Budget, now: number) {
     this.#estimator = estimator;
     this.#budget = budget;
-    this.#variation = variation;
     this.rate = estimator.rate;
     this.#latencyMs = estimator.latencyMs;
     this.#restart(now);
@@ -44,17 +40,17 @@ export class Limit {
   /** The square root favors small windows, so that the shares of equal clients converge. */
   get size(): number {
     if (this.#isDraining) return this.rate * (this.#baseMs + (this.#targetMs - this.#baseMs) * DRAINED_QUEUE);
-    const size = Math.max(this.rate * this.#targetMs, this.#varyingSize);
+    const size = this.rate * this.#targetMs;
     // On a distant link, the target leaves little time for the queue that the square roots of all clients add.
     const spare = this.rate * Math.max(0, this.#budget.ms - this.#targetMs) * SPARE_SHARE;
     return size + Math.min(Math.sqrt(size), spare + 1 / 2);
   }
 
-  onInterval(now: number): void {
+  /** Records an interval, and returns whether the limit was a mistake. The latency has then become the base. */
+  onInterval(now: number): boolean {
     const { latencyMs, jitterMs, floorMs, rate, intervalMs } = this.#estimator;
     const { ms: budgetMs } = this.#budget;
-    this.#highestMs = Math.max(this.#highestMs, latencyMs);
-    this.isEffective ||= latencyMs + jitterMs < this.#highestMs * FALL_RATIO;
+    this.trial.observe(this.#estimator);
     this.#latencyMs = Math.min(Math.max(this.#latencyMs, latencyMs - jitterMs), latencyMs + jitterMs);
     // Requests that were faster than the base by chance do not prove a higher rate.
     const provenRate = rate * Math.min(1, latencyMs / Math.min(this.#baseMs, this.#latencyMs));
@@ -64,10 +60,12 @@ export class Limit {
     this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
     if (latencyMs < this.#targetMs * NOISE) {
       if (this.#baseMs <= floorMs) this.#adoption = undefined;
-      return this.#restart(now);
+      this.#restart(now);
+      return false;
     }
-    if (this.#hasYieldedInVain) this.#adopt(now);
+    if (this.trial.hasFailed || this.#hasYieldedInVain) this.#adopt(now);
     else if (this.#isChanging) this.#startLevel(now);
+    return this.trial.hasFailed;
   }
 
   /**
@@ -102,18 +100,6 @@ export class Limit {
     const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(this.#budget.storeMs);
     const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
-  }
-
-  /** Keeps the window from shrinking in the peaks of a varying latency, unless they would then miss the budget. */
-  get #varyingSize(): number {
-    // On TiKV, the latency of a shared queue also varies, and the peak rate would preserve unequal shares. The square
-    // roots of many small windows can double that queue.
-    if (this.#estimator.latencyMs < 2 * this.#targetMs) return 0;
-    const { ms: budgetMs } = this.#budget;
-    return Math.min(
-      this.#variation.peakRate * targetQueueMs(budgetMs),
-      this.rate * budgetMs * VARYING_TARGET,
-    );
   }
 
   /** Whether a queue is draining, or a client that has joined is filling it and will soon yield too. */
@@ -159,7 +145,6 @@ function targetQueueMs(budgetMs: number): number {
 const TARGET = 0.22;
 const SPARE_SHARE = 1 / 8;
 const DRAINED_QUEUE = 0.4;
-const VARYING_TARGET = 0.7;
 const DRAIN_ROUND_TRIPS = 1.5;
 const MAX_YIELD_ROUND_TRIPS = 10;
 const DRAIN_PERIOD_BUDGETS = 4;

@@ -17,8 +17,6 @@ interface Interval {
 }
 
 export class Peaks {
-  /** When the latency last fell by more than the load explains. */
-  fellAt: number = -Infinity;
   /** The intervals of the last round trip that follow the latest peak, oldest first. */
   readonly #intervals: Interval[] = [];
   readonly #peaks: Interval[] = [];
@@ -41,7 +39,6 @@ export class Peaks {
       if (hasFallen && earlier.latencyMs > (peak?.latencyMs ?? 0)) peak = earlier;
     }
     if (peak !== undefined) {
-      this.fellAt = now;
       this.#intervals.length = 0;
       if (this.#peaks.push(peak) > MAX_PEAKS) this.#peaks.shift();
     }

@@ -21,7 +21,6 @@ import {
   NOISE,
   WRITE_SHARE,
 } from "./thresholds.ts";
-import { Variation } from "./variation.ts";
 
 /**
  * - `open`: the load is usual, or there is no sign of a queue. Only a sudden burst waits, and briefly.
@@ -57,7 +56,6 @@ export class Window {
   readonly #lag = new Lag();
   readonly #plateau = new Plateau();
   readonly #steady = new SteadyState();
-  readonly #variation = new Variation();
   #hasQueue = false;
   #isLivelocked = false;
   #limit: Limit | undefined;
@@ -155,6 +153,7 @@ export class Window {
 
   /** Lets a burst grow with each response, because all of its responses may arrive within one interval. */
   onServed({ flow, sentAt }: Sample, now: number): void {
+    this.#lag.onServed(this.#estimator.inFlight);
     if (this.state !== "open") return;
     // A fast read proves nothing about the queue of the writes.
     const latencyMs = Math.max(now - sentAt, this.#estimator.latencyMs);
@@ -166,7 +165,8 @@ export class Window {
   onTimeout(sample: Sample & Attempt, now: number): void {
     this.#steady.interrupt();
     this.#plateau.interrupt(now);
-    if (this.#hasQueue) this.#lag.onTimeout(this.#estimator, this.budget.ms, now);
+    this.#limit?.trial.onTimeout(sample.sentAt, this.#estimator);
+    if (this.#hasQueue) this.#lag.onTimeout(this.#estimator.inFlight);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
       sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
@@ -184,10 +184,13 @@ export class Window {
   onInterval(backlog: Backlog, now: number): void {
     const { state } = this;
     const { latencyMs, jitterMs, baseMs, load, rate, usualRate } = this.#estimator;
-    this.#variation.observe(this.#estimator, this.#isCongested(), this.budget.ms, now);
     this.#estimator.arrivals.onBacklog(backlog.pending, this.#estimator.intervalMs);
     this.#endUnusedLimit(backlog);
-    this.#limit?.onInterval(now);
+    if (this.#limit?.onInterval(now) === true) {
+      // The next interval has the new base, and decides on the state.
+      this.size = this.#limit.trial.highestLoad;
+      return this.#endLimit();
+    }
     const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
     if (isLivelocked) this.#queueAt = this.#excessAt = now;
     // A shorter period would end before the transactions of an overload begin to fail.
@@ -202,7 +205,7 @@ export class Window {
     this.#lag.observe(this.#estimator, { keepsUp, pending: backlog.pending }, this.budget.ms, now);
     // A large burst is limited as soon as it doubles the latency, before it has filled the whole budget.
     if (this.#hasQueue || latencyMs > 2 * baseMs) this.#queueAt = now;
-    if (backlog.hasRejected || this.#estimator.isSaturated || this.#limit?.isEffective === true) {
+    if (backlog.hasRejected || this.#estimator.isSaturated || this.#limit?.trial.isEffective === true) {
       this.#plateau.interrupt(now);
     }
     const isBounded = this.#isBounded(backlog, now);
@@ -249,7 +252,7 @@ export class Window {
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
   #isExcessive({ demand, isShedding }: Backlog): boolean {
     const total = this.#estimator.inFlight + demand;
-    if (this.#limit?.isEffective !== true) return total > this.#capacity();
+    if (this.#limit?.trial.isEffective !== true) return total > this.#capacity();
     return (isShedding && demand >= 1) || total > this.#capacity() * EXIT_RATIO;
   }
 
@@ -259,14 +262,14 @@ export class Window {
     if (this.#limit === undefined) return isExcessive && this.#queueAt === now && !this.#isUsual();
     // TiKV's rate can triple for an interval. Lifting the limit then would send the whole backlog.
     const wasExcessive = now - this.#excessAt <= this.budget.ms;
-    if (this.#limit.isEffective) return wasExcessive;
+    if (this.#limit.trial.isEffective) return wasExcessive;
     // The limit may be a mistake, so it also ends once the base has explained the latency for a round trip.
     return (isShedding ? wasExcessive : isExcessive) && sentAt < this.#queueAt + latencyMs;
   }
 
   #startLimit(now: number): Limit {
     this.#estimator.limitedAt = Math.min(this.#estimator.limitedAt, now);
-    return this.#limit ??= new Limit(this.#estimator, this.budget, this.#variation, now);
+    return this.#limit ??= new Limit(this.#estimator, this.budget, now);
   }
 
   #endLimit(): void {
@@ -288,8 +291,8 @@ export class Window {
   }
 
   /**
-   * Whether there is evidence of a queue beyond a high latency. The usual rate and the peak rate then no longer count,
-   * because TiKV's batches of responses inflate them.
+   * Whether there is evidence of a queue beyond a high latency. The usual rate then no longer counts, because TiKV's
+   * batches of responses inflate it.
    */
   #isCongested(): boolean {
     return this.#lag.isFallingBehind || this.#estimator.isSaturated;

@@ -116,11 +116,13 @@ test("a usual load is limited when a store that serves out of order slows down",
     serveOutOfOrder(fixture, new SeededRandom(1), rate);
     const records = await offerLoad(
       fixture,
-      [[1.5 * WRITES_PER_SECOND, 16]],
+      [[1.5 * WRITES_PER_SECOND, 20]],
       (index) => update(client, index),
     );
-    assert.ok(goodput(records, 10, 16) >= 0.8 * WRITES_PER_SECOND, `${goodput(records, 10, 16)}`);
-    assert.ok((countOutcomes(records)["undetermined"] ?? 0) < records.length / 100);
+    // Rule 1 wins until calls time out, after about ten seconds. This store then serves its whole expired queue.
+    assert.ok(goodput(records, 14, 20) >= 0.8 * WRITES_PER_SECOND, `${goodput(records, 14, 20)}`);
+    const limited = records.filter(({ startedAt }) => startedAt >= 11_000);
+    assert.ok((countOutcomes(limited)["undetermined"] ?? 0) < limited.length / 100);
   }, { stores: 1 });
 });
 
