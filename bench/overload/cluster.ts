@@ -6,6 +6,7 @@ import { mkdtempSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { tikvBinaries } from "../../tools/cluster/binaries.ts";
@@ -18,6 +19,8 @@ const CPUS = availableParallelism();
 
 export interface BenchCluster extends AsyncDisposable {
   readonly pd: string;
+  /** Suspends the processes of real stores. */
+  pauseStores?(ms: number): Promise<void>;
 }
 
 export interface BenchClusterOptions {
@@ -60,7 +63,15 @@ async function startServers({ stores, proxies }: BenchClusterOptions): Promise<B
     stores,
     advertisedAddresses,
   }).finally(() => pinTo(0, (CPUS >> 1) - 1));
-  return { pd: cluster.pdAddresses.join(), [Symbol.asyncDispose]: () => cluster.destroy() };
+  return {
+    pd: cluster.pdAddresses.join(),
+    async pauseStores(ms: number): Promise<void> {
+      for (const store of cluster.stores) store.signal("SIGSTOP");
+      await sleep(ms);
+      for (const store of cluster.stores) store.signal("SIGCONT");
+    },
+    [Symbol.asyncDispose]: () => cluster.destroy(),
+  };
 }
 
 /**

@@ -9,7 +9,7 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs, promisify } from "node:util";
 import { ROOT, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
-import { startCluster } from "./cluster.ts";
+import { type BenchCluster, startCluster } from "./cluster.ts";
 import { DelayProxy } from "./delay_proxy.ts";
 import { PREFIX, REGIONS } from "./job.ts";
 import { countCalls, describeErrors, type Sample, summarize } from "./open_loop.ts";
@@ -17,25 +17,35 @@ import { CLIENTS, LoadClient, subjectsOf } from "./subjects.ts";
 
 const HELP = `Usage: deno run -A bench/overload/scenes_bench.ts [OPTIONS]
 
-  --scenes step,shared,load
+  --scenes step,ramp,slow,shared,load
       step     half of the capacity, while a proxy delays each store's responses by 400 ms for three seconds
+      ramp     a quarter of the capacity, while that delay rises to 700 ms within about a second and stays there
+      slow     half of the capacity, while the stores are suspended for most of the time, in pauses of 100 ms
       shared   two processes, one second apart, each of which offers twice the capacity
       load     \`tikv load\` of a file, beside a client that puts 50 keys per second
   --stores 1,3                 one cluster for each number
   --clients deno,bun,node,go
+  --against FOLDER             also runs the client of another checkout, except in \`load\`
   --rows 1000000               the rows of the file`;
 
 const { values: options } = parseArgs({
   args: process.argv.slice(2),
   options: {
-    scenes: { type: "string", default: "step,shared,load" },
+    scenes: { type: "string", default: "step,ramp,slow,shared,load" },
     stores: { type: "string", default: "1,3" },
     clients: { type: "string", default: "deno,bun,node,go" },
     rows: { type: "string", default: "1000000" },
+    against: { type: "string" },
     help: { type: "boolean", default: false },
   },
 });
-const SCENES: Readonly<Record<string, (stores: number) => Promise<void>>> = { step, shared, load };
+const SCENES: Readonly<Record<string, (stores: number) => Promise<void>>> = {
+  step,
+  ramp,
+  slow,
+  shared,
+  load,
+};
 const TIMEOUT_MS = 2_000;
 const PROBE_MS = 1_000;
 
@@ -49,31 +59,78 @@ if (options.help || !isValid) {
   process.exit(options.help ? 0 : 2);
 }
 const [rows = 0, ...storeCounts] = counts;
-const subjects = (await Promise.all(clients.map((name) => subjectsOf(name)))).flat();
+const subjects = (await Promise.all(clients.map((name) => subjectsOf(name, options.against)))).flat();
 for (const scene of scenes) for (const stores of storeCounts) await scene?.(stores);
 
-async function step(stores: number): Promise<void> {
+/** A steady load below the capacity, and what happens to the cluster meanwhile. */
+interface Disturbance {
+  /** The load as a share of the first client's capacity. */
+  readonly share: number;
+  readonly ms: number;
+  run(delay: (ms: number) => void, cluster: BenchCluster): Promise<void>;
+}
+
+function step(stores: number): Promise<void> {
+  return disturb(stores, {
+    share: 1 / 2,
+    ms: 5_000,
+    async run(delay): Promise<void> {
+      await sleep(1_000);
+      delay(400);
+      await sleep(3_000);
+    },
+  });
+}
+
+function ramp(stores: number): Promise<void> {
+  return disturb(stores, {
+    share: 1 / 4,
+    ms: 9_000,
+    async run(delay): Promise<void> {
+      await sleep(3_000);
+      for (let ms = 0; ms <= 700; ms += 10) await sleep(10).then(() => delay(ms));
+      await sleep(5_000);
+    },
+  });
+}
+
+function slow(stores: number): Promise<void> {
+  return disturb(stores, {
+    share: 1 / 2,
+    ms: 11_000,
+    async run(_, cluster): Promise<void> {
+      await sleep(3_000);
+      const endsAt = performance.now() + 8_000;
+      while (performance.now() < endsAt) {
+        await cluster.pauseStores?.(100);
+        await sleep(15);
+      }
+    },
+  });
+}
+
+async function disturb(stores: number, { share, ms, run }: Disturbance): Promise<void> {
   printHeader(["stores", "client", "offered/s", "calls", "completed", "errors"]);
   await using stack = new AsyncDisposableStack();
   const proxies = await Promise.all(
     Array.from({ length: stores }, async () => stack.use(await DelayProxy.start())),
   );
-  const { pd } = stack.use(await startCluster({ stores, dataMode: "txn", proxies }));
+  const cluster = stack.use(await startCluster({ stores, dataMode: "txn", proxies }));
   const delay = (ms: number): void => proxies.forEach((proxy) => proxy.delayMs = ms);
-  const config = { workload: "optimistic", pd, timeoutMs: TIMEOUT_MS };
+  const config = { workload: "optimistic", pd: cluster.pd, timeoutMs: TIMEOUT_MS };
   let rate: number | undefined;
   for (const subject of subjects) {
     if (rate === undefined) {
       // The measurement can overload the stores, which would affect only the first row.
       await using probe = new LoadClient(subject, config);
-      rate = (await probe.measureCapacity(PROBE_MS)).rate / 2;
+      rate = (await probe.measureCapacity(PROBE_MS)).rate * share;
       await sleep(TIMEOUT_MS);
     }
     await using client = new LoadClient(subject, config);
     await client.closedLoopRate(64, PROBE_MS);
     const [{ samples }] = await Promise.all([
-      client.offer([{ rate, ms: 5_000 }]),
-      sleep(1_000).then(() => delay(400)).then(() => sleep(3_000)).then(() => delay(0)),
+      client.offer([{ rate, ms }]),
+      run(delay, cluster).then(() => delay(0)),
     ]);
     printRow([
       stores,
