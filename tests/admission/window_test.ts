@@ -13,7 +13,6 @@ import { Limit } from "../../src/rpc/admission/limit.ts";
 import type { Attempt } from "../../src/rpc/admission/silence.ts";
 import { SteadyState } from "../../src/rpc/admission/steady_state.ts";
 import { TransactionProfile } from "../../src/rpc/admission/transaction_profile.ts";
-import { Variation } from "../../src/rpc/admission/variation.ts";
 import { Window } from "../../src/rpc/admission/window.ts";
 import { KvGet, RawGet } from "../../src/rpc/commands/descriptors.ts";
 
@@ -72,9 +71,12 @@ test("the first request of a transaction does not make the earlier ones look sho
 
 test("a store that has fallen behind stays so while its pending requests increase", () => {
   const lag = new Lag();
+  const estimator = new Estimator(() => 0, () => 0);
+  // Growth counts only if the call rate has risen.
+  estimator.arrivals.onCall(0);
   const observe = (inFlight: number, load: number, keepsUp: boolean, pending = inFlight): boolean => {
     const estimates = { inFlight, load, latencyMs: load, rate: 1, usualRate: 1 };
-    lag.observe(Object.assign(new Estimator(() => 0, () => 0), estimates), { keepsUp, pending }, 1_000, 0);
+    lag.observe(Object.assign(estimator, estimates), { keepsUp, pending }, 1_000, 0);
     return lag.isFallingBehind;
   };
   assert.deepEqual([100, 150, 200].map((load) => observe(2 * load, load, false)), [false, false, true]);
@@ -145,7 +147,7 @@ test("the flows adopt a latency that changes in every interval", () => {
     base.observe({ latencyMs, load: 1, pauseMs: 0 }, estimator, false);
   };
   measure(1, 1, 0);
-  const limit = new Limit(estimator, window.budget, new Variation(), 0);
+  const limit = new Limit(estimator, window.budget, 0);
   let highestBaseMs = 0;
   for (let interval = 1; interval <= 100; interval++) {
     measure(interval % 2 === 0 ? 500 : 800, 0.01, 100 * interval);
