@@ -56,6 +56,7 @@ for (let seed = 1; seed <= 6; seed++) {
       }],
       disturbance: { kind: "slow store", from: 3 * timeoutMs, to: period.to, slowdown, delayMs: 0 },
     }, true);
+    assert.ok(calls.some(({ outcome }) => outcome === "overloaded"));
     // Rule 1 wins until the first timeout, because `ramp_test.ts` has scenes that look the same and lose no call.
     const undetermined = calls.filter(({ outcome }) => outcome === "undetermined");
     const limitedAt = (undetermined[0]?.endedAt ?? 0) + timeoutMs / 4;
