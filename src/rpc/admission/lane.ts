@@ -112,12 +112,9 @@ class WaitingRequest extends Waiter implements Attempt {
   permit: Permit | undefined;
 
   constructor(request: AdmissionRequest, { flow, timeoutMs, regionId }: Attempt) {
-    const { command, operation: { deadline, work }, priority, bytes } = request;
+    const { command, operation: { deadline, work }, bytes } = request;
     const { at: expiresAt, startedAt } = earlierDeadline(request.operation);
-    const rank = command.cost.endsLocks || (command.cost.writesData && work.hasLocks)
-      ? RANKS.endsLocks
-      : rankOf(priority);
-    super({ rank, startedAt, expiresAt, signal: deadline.token, bytes });
+    super({ rank: queueRankOf(request), startedAt, expiresAt, signal: deadline.token, bytes });
     this.request = request;
     this.flow = flow;
     this.timeoutMs = timeoutMs;
@@ -189,7 +186,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.lateness.holdsWrite(attempt.flow, deadline.at - now);
     const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
-      (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(rank), now));
+      (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(queueRankOf(request)), now));
     return maySend ? this.#admit(request, attempt, now) : undefined;
   }
 
@@ -391,6 +388,11 @@ export class Lane implements Outlet<WaitingRequest> {
 /** The deadline of a call, or that of its transaction. */
 function earlierDeadline({ deadline, existingWork: work }: Operation): Pick<Deadline, "at" | "startedAt"> {
   return work?.deadline !== undefined && work.deadline.at <= deadline.at ? work.deadline : deadline;
+}
+
+function queueRankOf({ command: { cost }, operation, priority }: AdmissionRequest): number {
+  const endsLocks = cost.endsLocks || (cost.writesData && operation.existingWork?.hasLocks === true);
+  return endsLocks ? RANKS.endsLocks : rankOf(priority);
 }
 
 function canWaitForLock({ quirks }: Descriptor<unknown, unknown>): boolean {
