@@ -52,6 +52,8 @@ const REGRESSIONS = [
   450460,
   // The batches in which a slow link delivered timestamps made an unchanged load look like a surge.
   450430,
+  // Transactions had a longer budget under a limit, although none of their requests was faster than the others.
+  480115,
 ];
 /** The rules that a scene still breaks at the start of its overload; see "Where it falls short" in the manual. */
 const KNOWN_MISSES: Record<number, number[]> = { 5: [4, 5], 10: [4, 5], 1120: [5] };

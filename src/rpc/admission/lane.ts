@@ -17,7 +17,7 @@ import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
-import { NEGLIGIBLE, WRITE_SHARE } from "./thresholds.ts";
+import { NEGLIGIBLE, NOISE, WRITE_SHARE } from "./thresholds.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
 import { Window } from "./window.ts";
 
@@ -317,9 +317,14 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   /** A flow's base as a part of the lane's. Latencies far below the budget count as equal. */
-  #weightOf({ base }: Flow): number {
-    const negligibleMs = this.window.budget.ms * NEGLIGIBLE;
-    return Math.min(1, (base.ms + negligibleMs) / (this.estimator.baseMs + negligibleMs));
+  #weightOf({ base, latencyMs }: Flow): number {
+    const { estimator, window } = this;
+    const negligibleMs = window.budget.ms * NEGLIGIBLE;
+    const weight = (base.ms + negligibleMs) / (estimator.baseMs + negligibleMs);
+    if (window.state !== "limited") return Math.min(1, weight);
+    // Bases that differ by chance would give equal clients different targets, and so very different shares.
+    const latencyWeight = NOISE * (latencyMs + negligibleMs) / (estimator.latencyMs + negligibleMs);
+    return Math.min(1, Math.max(weight, latencyWeight));
   }
 
   /** The latency that a request allows, given its time for this round trip. */
