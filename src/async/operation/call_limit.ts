@@ -16,7 +16,7 @@ export interface CallLimitOptions {
 /** A queue of calls that have had no effect yet. */
 export interface Evictable {
   readonly length: number;
-  /** Rejects the call that would be served last, and returns whether there was one. */
+  /** Rejects the call that is least likely to succeed, and returns whether there was one. */
   evict(): boolean;
 }
 

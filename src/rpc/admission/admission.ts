@@ -32,6 +32,8 @@ export class Admission {
       onTransaction: () => this.starts.onAdmitted(),
       succeededTransactions: () => this.starts.successes,
       waitingBefore: (lane) => this.#shareOf(lane, this.callQueue.queue.length, this.starts.queue.length),
+      rejectionsBefore: (lane) =>
+        this.#shareOf(lane, this.callQueue.queue.totalRejections, this.starts.queue.totalRejections),
       demandBefore: (lane, now) =>
         this.#shareOf(lane, this.callQueue.queue.demand(now), this.starts.queue.demand(now)),
     };

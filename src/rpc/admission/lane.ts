@@ -12,6 +12,7 @@ import type { Descriptor } from "../commands/descriptor.ts";
 import { KvBatchRollback } from "../commands/descriptors.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
+import { Excess } from "./excess.ts";
 import type { Flow, Sample } from "./flow.ts";
 import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
@@ -32,9 +33,10 @@ export interface LaneDeps extends QueueDeps {
   readonly onTransaction: () => void;
   /** How many `client.transaction()` calls have succeeded, on any store. */
   readonly succeededTransactions: () => number;
-  /** The part of the length and the demand of the call queue and the start queue that a lane can expect. */
+  /** The part of the length, the demand and the rejections of the call queue and the start queue that a lane can expect. */
   readonly waitingBefore: (lane: Lane) => number;
   readonly demandBefore: (lane: Lane, now: number) => number;
+  readonly rejectionsBefore: (lane: Lane) => number;
 }
 
 export interface AdmissionRequest {
@@ -134,6 +136,7 @@ export class Lane implements Outlet<WaitingRequest> {
   readonly #deps: LaneDeps;
   readonly #transactions = new TransactionProfile();
   readonly #livelock = new Livelock();
+  readonly #excess = new Excess();
   /** The requests that were served outside `client.transaction()`, without cleanup. */
   #successes = 0;
   /** The pending requests that can wait for a lock in the store. */
@@ -200,6 +203,7 @@ export class Lane implements Outlet<WaitingRequest> {
         : this.#deps.clock.timer(maxWaitMs, () =>
           this.queue.cancel(waiter, "timeout", "its turn did not come in time"));
       if (this.queue.length === 0) this.#startBacklog();
+      this.#countExcess(now);
       // A rollback also follows a transaction that this queue has rejected.
       this.#mayHaveContention ||= waiter.flow.hasLockWaits && waiter.command !== KvBatchRollback;
       // A single call has no work until it waits.
@@ -258,10 +262,17 @@ export class Lane implements Outlet<WaitingRequest> {
     return calls * this.#transactions.meanRoundTrips / this.estimator.rate;
   }
 
+  /** A longer transaction that starts close to its deadline can fail halfway, so those still go newest first. */
+  isBacklogFinite(now: number): boolean {
+    const { state, budget } = this.window;
+    return state === "limited" && Math.round(this.#transactions.roundTrips) === 1 &&
+      this.#excess.isBurst(budget.ms, now);
+  }
+
   neededMs(waiter: WaitingRequest): number {
     const { queue } = this;
     const others = Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1);
-    return this.lateness.neededMs(waiter, others + this.#deps.waitingBefore(this), queue.isShedding);
+    return this.lateness.neededMs(waiter, others + this.#deps.waitingBefore(this), queue);
   }
 
   /** Keeps the background commits of a burst's first transactions from using up the time of the others. */
@@ -304,6 +315,17 @@ export class Lane implements Outlet<WaitingRequest> {
       window.polledAt = clock.now();
       if (queue.length > 0) queue.dispatch(window.polledAt);
     });
+  }
+
+  #countExcess(now: number): void {
+    const { estimator, queue } = this;
+    const rejections = queue.totalRejections + this.#deps.rejectionsBefore(this);
+    if (queue.length === 0 && !queue.hasRejected(now)) this.#excess.restart(rejections, now);
+    this.#excess.onWait(
+      estimator.inFlight + queue.length + 1 + this.#deps.waitingBefore(this),
+      rejections,
+      now,
+    );
   }
 
   #attemptOf({ command, priority, operation, attemptTimeoutMs, regionId }: AdmissionRequest): Attempt {

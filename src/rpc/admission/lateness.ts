@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
-import { RANKS, type Waiter } from "./queue.ts";
+import { type AdmissionQueue, RANKS, type Waiter } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
 import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
@@ -55,7 +55,11 @@ export class Lateness {
    * A waiter with less time left is rejected.
    * @param alternatives how many other calls wait, and could use its place
    */
-  neededMs(waiter: WaitingRequest, alternatives: number, isShedding: boolean): number {
+  neededMs(
+    waiter: WaitingRequest,
+    alternatives: number,
+    { isShedding, isBacklogFinite }: Pick<AdmissionQueue<Waiter>, "isShedding" | "isBacklogFinite">,
+  ): number {
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
     const { roundTrips, meanRoundTrips } = this.#transactions;
@@ -65,8 +69,14 @@ export class Lateness {
     if (this.#window.state !== "limited") return ms;
     // While all waiters can be served, rejecting a read makes room for no other call.
     if (!isShedding && !waiter.flow.writesData) return Math.min(ms, this.#likelyMs(waiter, meanRoundTrips));
+    const likelyMs = this.#likelyMs(waiter, roundTrips);
     // A margin costs nothing only while other calls keep the store busy. Beyond that, it would reject a whole burst.
-    return Math.min(ms, this.#likelyMs(waiter, roundTrips) + alternatives / this.#estimator.rate);
+    const marginMs = alternatives / this.#estimator.rate;
+    if (!isShedding || !isBacklogFinite) return Math.min(ms, likelyMs + marginMs);
+    // The latest latency is that of the burst's first requests, and each call that it rejects is one fewer served.
+    // However, the waiter with the least time goes first, so even a single read needs more than the base.
+    const isSingleRead = waiter.flow.isRead && !waiter.request.operation.work.isTransaction;
+    return Math.min(isSingleRead ? waiter.timeoutMs : ms, likelyMs + marginMs, likelyMs * WRITE_MARGIN);
   }
 
   /**

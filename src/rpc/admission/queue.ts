@@ -5,6 +5,8 @@
 // - While all can be served in time, the earliest deadline goes first.
 // - While the queue is *shedding*, started work goes first, and then the newest call. Otherwise every call would
 //   wait for its whole timeout, also long after the load has fallen.
+// - If it sheds a *finite* backlog, started work goes first, and then the earliest deadline. The store will have time
+//   for the newer calls afterwards.
 
 import type { CallLimit, Evictable } from "../../async/operation/call_limit.ts";
 import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
@@ -30,6 +32,8 @@ export interface Outlet<W> {
   nextPassAt(waiter: W, waitingSince: number, now: number): number;
   /** How long it takes until this many calls have passed; 0 if that is unknown. */
   drainMs(count: number): number;
+  /** Whether the backlog is that of a burst, and not of a lasting overload. */
+  isBacklogFinite?(now: number): boolean;
   /** The time that a waiter needs after it has passed. */
   neededMs(waiter: W): number;
   /** Whether a waiter that ends locks lets the next one of another rank go first. */
@@ -120,8 +124,9 @@ class Rank<W extends Waiter> {
       : this.fresh.first;
   }
 
-  get mostPromising(): W | undefined {
-    return this.started.first ?? this.newest.first?.waiter as W | undefined;
+  mostPromising(isBacklogFinite: boolean): W | undefined {
+    return this.started.first ??
+      (isBacklogFinite ? this.fresh.first : this.newest.first?.waiter as W | undefined);
   }
 }
 
@@ -129,6 +134,9 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   length = 0;
   /** Whether some waiters cannot be served in time. */
   isShedding = false;
+  /** See `Outlet`. */
+  isBacklogFinite = false;
+  totalRejections = 0;
   /** Whether the last `admission` event had a window. */
   hasReportedWindow = false;
   readonly #deps: QueueDeps;
@@ -191,6 +199,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   dispatch(now: number): void {
     if (this.#isDispatching) return;
     this.#isDispatching = true;
+    this.isBacklogFinite = this.#outlet.isBacklogFinite?.(now) === true;
     let wakeAt = this.#rejectLate(now);
     this.isShedding = this.hasRejected(now) ||
       now + this.#outlet.drainMs(this.length) > (this.#lastExpiresAt ?? Infinity);
@@ -235,6 +244,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** Records the rejection of a call, whether or not it has waited. */
   countRejection(timeoutMs: number, now: number): void {
     this.#rejected++;
+    this.totalRejections++;
     const rejections = this.#rejections;
     rejections.count = this.demand(now) - this.length + 1;
     rejections.at = now;
@@ -242,7 +252,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.isShedding = true;
   }
 
-  /** Rejects the waiter that would be served last, unless all belong to started work. */
+  /** Rejects the waiter of the lowest rank that has the least time left, unless all belong to started work. */
   evict(): boolean {
     const waiter = this.#ranks.findLast(({ fresh }) => fresh.size > 0)?.fresh.first;
     if (waiter === undefined) return false;
@@ -300,7 +310,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   #firstFrom(highestRank: number): W | undefined {
     for (let index = highestRank; index <= RANKS.low; index++) {
       const rank = this.#ranks[index];
-      const waiter = this.isShedding ? rank?.mostPromising : rank?.mostUrgent;
+      const waiter = this.isShedding ? rank?.mostPromising(this.isBacklogFinite) : rank?.mostUrgent;
       if (waiter !== undefined) return waiter;
     }
     return undefined;
