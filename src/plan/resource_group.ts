@@ -19,6 +19,7 @@ import type { ResourceGroupsController } from "../pd/resource_control/resource_g
 import type { Version2Weights } from "../config/client_options.ts";
 import { noopObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
+import { refreshBody } from "../region/request.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";
 import { sumTraffic, ZONE_LABEL } from "../region/traffic.ts";
 import { findAttemptRecord } from "../rpc/attempt_record.ts";
@@ -81,6 +82,7 @@ export function withResourceControl(
           observe({ type: "units", group: name, source: requestSource, ...zeroUnits, isRefused: true });
           throw error;
         }
+        refreshBody(request);
       };
       if (request.command.cost.endsLocks) groupController.charge(cost);
       else await waitForTokens(groupController.acquire(cost, operation));

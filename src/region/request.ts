@@ -73,7 +73,9 @@ export interface LateResponseHandler {
 export interface RegionRequest<I, O> {
   readonly command: Descriptor<I, O>;
   /** The request body, with keyspace-encoded keys. */
-  readonly body: I;
+  body: I;
+  /** Returns the current values of the fields that depend on the time, such as a lock's TTL. They contain no keys. */
+  timedFields?: (() => Partial<I>) | undefined;
   readonly options: RequestOptions;
   /** The serialized body, cached by the first attempt. */
   encoded: EncodedMessage | undefined;
@@ -152,7 +154,7 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   const { request, request: { command }, operation, operation: { deadline } } = args;
   const now = args.now ?? options.settings.environment.clock.now();
   if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
-  const body = request.encoded ??= encodeBody(request);
+  const body = encodeBody(request);
   // A request that processes a whole region takes long without any queue.
   const admission = command.isLong === true ? undefined : options.admission;
   if (admission === undefined) return send(options, args, { now, body, permit: undefined });
@@ -170,7 +172,14 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   if (permit !== undefined) return sendWithPermit(options, args, { now, body, permit });
   request.sentAt = now;
   // If the originals outlived a burst's wait, V8 would pretenure them for every later request.
-  return sendAfterWait(options, { ...args }, { lane, request: { ...admissionRequest }, body });
+  return sendAfterWait(options, { ...args }, { lane, request: { ...admissionRequest } });
+}
+
+/** Updates a request that has waited in the client, whose lock could otherwise be expired when it is written. */
+export function refreshBody<I, O>(request: RegionRequest<I, O>): void {
+  if (request.timedFields === undefined) return;
+  request.body = { ...request.body, ...request.timedFields() };
+  request.encoded = undefined;
 }
 
 interface Departure<P extends Permit | undefined> {
@@ -183,22 +192,19 @@ interface Departure<P extends Permit | undefined> {
 async function sendAfterWait<I, O>(
   options: SenderOptions,
   args: RegionAttempt<I, O>,
-  { lane, request, body }: {
-    readonly lane: Lane;
-    readonly request: AdmissionRequest;
-    readonly body: EncodedMessage;
-  },
+  { lane, request }: { readonly lane: Lane; readonly request: AdmissionRequest },
 ): Promise<O> {
   const { request: { sentAt: queuedAt }, operation } = args;
   const permit = await lane.wait(request, queuedAt);
   const now = options.settings.environment.clock.now();
   operation.times?.addStep("turn", now - queuedAt);
+  refreshBody(args.request);
   if (permit instanceof Error) throw permit;
   if (operation.deadline.isExpired()) {
     permit.release();
     throw lane.error({ request }, "timeout", "the call has ended");
   }
-  return await sendWithPermit(options, args, { now, body, permit });
+  return await sendWithPermit(options, args, { now, body: encodeBody(args.request), permit });
 }
 
 function sendWithPermit<I, O>(
@@ -302,8 +308,9 @@ function send<I, O>(
   });
 }
 
-function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): EncodedMessage {
-  return command.quirks.encodeInChunks?.(body) ?? command.encode(body);
+function encodeBody<I, O>(request: RegionRequest<I, O>): EncodedMessage {
+  const { command, body } = request;
+  return request.encoded ??= command.quirks.encodeInChunks?.(body) ?? command.encode(body);
 }
 
 /** Waits for the response until the deadline. On failure, passes the pending response to `lateHandler`. */

@@ -121,7 +121,8 @@ export class RegionSender {
 /** A class instead of an object literal, because V8 pretenures literals whose objects survive a scavenge. */
 class RegionRequestState<I, O> implements RegionRequest<I, O> {
   readonly command: Descriptor<I, O>;
-  readonly body: I;
+  body: I;
+  timedFields: RegionRequest<I, O>["timedFields"] = undefined;
   readonly options: RequestOptions;
   encoded: RegionRequest<I, O>["encoded"] = undefined;
   isRetry: boolean;

@@ -11,7 +11,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { physicalMsOf } from "../types.ts";
 import { TxnAbortedError } from "../errors.ts";
-import type { TxnContext } from "./context.ts";
+import { elapsedMsOf, type TxnContext } from "./context.ts";
 import { toWriteError } from "./locks/write_error.ts";
 
 /**
@@ -19,6 +19,11 @@ import { toWriteError } from "./locks/write_error.ts";
  * that the locks of a crashed client expire within another caller's default 20 s timeout.
  */
 export const MANAGED_LOCK_TTL_MS = 18_000;
+
+/** The TTL of a pessimistic or flushed lock that is written now. Like any lock's, it counts from startTs. */
+export function managedLockTtl(txn: TxnContext): bigint {
+  return BigInt(elapsedMsOf(txn) + (txn.lockTtlMs ?? MANAGED_LOCK_TTL_MS));
+}
 
 export interface KeepAliveOptions {
   /**

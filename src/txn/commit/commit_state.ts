@@ -194,6 +194,16 @@ export class CommitState {
     this.maxCommitTs = stamp !== undefined && stamp.deadlineTs < windowEnd ? stamp.deadlineTs : windowEnd;
   }
 
+  /**
+   * Restarts the safe window after a wait in the client. TiKV would otherwise fall back to 2PC, which doubles the
+   * writes of a store that is already busy. A schema check holds only for the window that follows it.
+   */
+  renewMaxCommitTs(): void {
+    const { txn, checkSchema } = this.options;
+    if (checkSchema !== undefined || !this.commitsInPrewrite) return;
+    this.setMaxCommitTs((txn.startTs + timestampOf(this.elapsedMs)) as Timestamp);
+  }
+
   /** Falls back to 2PC. Async commit locks that are already written are committed like ordinary ones. */
   fallBack(): void {
     this.triesOnePc = false;

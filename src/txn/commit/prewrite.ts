@@ -357,6 +357,10 @@ function sendPrewrite(
   const { isRetry } = batch;
   const options = context === undefined && !isRetry ? undefined : { ...NO_PRETENURE, context, isRetry };
   const request = sender.request(COMMANDS.KvPrewrite, body, options);
+  request.timedFields = () => {
+    state.renewMaxCommitTs();
+    return { lockTtl: prewriteTtl(state), maxCommitTs: body.maxCommitTs === 0n ? 0n : state.maxCommitTs };
+  };
   return sender.send(batch.region, request, operation);
 }
 

@@ -30,11 +30,11 @@ import type { LateResponseHandler } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockResponse } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import { elapsedMsOf, type TxnContext } from "../context.ts";
+import { type TxnContext } from "../context.ts";
 import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, toWriteError } from "../locks/write_error.ts";
 import { expandSharedLock, formatOwner, type LockWaitHandle } from "../locks/lock.ts";
-import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
+import { MANAGED_LOCK_TTL_MS, managedLockTtl } from "../heartbeat.ts";
 
 export interface LockCallOptions {
   /** A newer version is a write conflict. If absent, each attempt uses a new timestamp. */
@@ -299,6 +299,7 @@ function sendLock(
   const { session: { routing: { sender } }, context } = batch.call.txn;
   const options = { ...NO_PRETENURE, context, isRetry: batch.isRetry, lateHandler: batch };
   const request = sender.request(COMMANDS.KvPessimisticLock, lockBody(batch.call, batch, waitMs), options);
+  request.timedFields = () => ({ lockTtl: managedLockTtl(batch.call.txn) });
   return sender.send(batch.region, request, operation);
 }
 
@@ -480,8 +481,7 @@ function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): Pessi
     })),
     primaryLock: call.primary,
     startVersion: txn.startTs,
-    // Lock TTLs are measured from startTs.
-    lockTtl: BigInt(elapsedMsOf(txn) + (txn.lockTtlMs ?? MANAGED_LOCK_TTL_MS)),
+    lockTtl: managedLockTtl(txn),
     forUpdateTs,
     isFirstLock: call.isFirstLock,
     waitTimeout: waitMs,

@@ -22,8 +22,8 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf } from "../../rpc/commands/table.ts";
 import { assertionOf, type CommitMutation, mutationOpOf } from "../commit/commit_state.ts";
 import { mutationBody } from "../commit/prewrite.ts";
-import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
-import { elapsedMsOf, type TxnContext } from "../context.ts";
+import { managedLockTtl } from "../heartbeat.ts";
+import type { TxnContext } from "../context.ts";
 import { commitLimitsOf, lockSizer } from "../commit/limits.ts";
 import { expandSharedLock, type LockWaitHandle } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_rpcs.ts";
@@ -95,6 +95,7 @@ async function flushBatch(
       const request = sender.request(COMMANDS.KvFlush, flushBody(flush, mutations), {
         context: txn.writeContext,
       });
+      request.timedFields = () => ({ lockTtl: managedLockTtl(txn) });
       const response = await sender.send(region, request, operation);
       if (response === STALE) return mutations;
       const { errors } = response;
@@ -137,7 +138,7 @@ async function assertPrimaryLocked(
   { sender, operation }: { readonly sender: RequestSender; readonly operation: Operation },
 ): Promise<void> {
   const { startTs, context, session: { routing } } = txn;
-  const adviseLockTtl = BigInt(elapsedMsOf(txn) + MANAGED_LOCK_TTL_MS);
+  const adviseLockTtl = managedLockTtl(txn);
   const body = { primaryLock: primary, startVersion: startTs, adviseLockTtl };
   const request = sender.request(COMMANDS.KvTxnHeartBeat, body, { context });
   const { error } = await sendToKey({ ...routing, sender }, primary, { request, operation });
@@ -160,8 +161,8 @@ function flushBody(flush: FlushOptions, mutations: readonly CommitMutation[]): B
     startTs: txn.startTs,
     minCommitTs: txn.startTs + 1n,
     generation,
-    // Measured from startTs. client-go omits the elapsed time, so its locks can be expired when written.
-    lockTtl: BigInt(elapsedMsOf(txn) + MANAGED_LOCK_TTL_MS),
+    // client-go omits the elapsed time, so its locks can be expired when written.
+    lockTtl: managedLockTtl(txn),
     assertionLevel,
   };
 }
