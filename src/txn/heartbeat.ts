@@ -31,6 +31,11 @@ export interface KeepAliveOptions {
    * @default {MANAGED_LOCK_TTL_MS}
    */
   readonly ttlMs?: number | undefined;
+  /**
+   * Lets the TTL grow to twice the time for which the lock has been held, up to this value. The slower a store is, the
+   * more transactions wait for it, and heartbeats at a fixed interval would add to its load.
+   */
+  readonly maxTtlMs?: number | undefined;
   /** Heartbeats are skipped while this returns true. */
   readonly isBlocked?: (() => boolean) | undefined;
 }
@@ -82,11 +87,11 @@ export class Heartbeat {
       if (equalBytes(this.#loop.primary, primary)) return;
       this.stop();
     }
-    const { ttlMs, isBlocked } = options;
+    const { ttlMs, maxTtlMs, isBlocked } = options;
     const { maxAgeMs, onRenewed } = this.#options;
     const loop = new HeartbeatLoop(
       this.#txn,
-      { primary, ttlMs, isBlocked, maxAgeMs, onRenewed },
+      { primary, ttlMs, maxTtlMs, isBlocked, maxAgeMs, onRenewed },
       (reason) => {
         // Ignore a loop that has been replaced.
         if (this.#loop !== loop) return;
@@ -114,7 +119,8 @@ export class Heartbeat {
 
 class HeartbeatLoop {
   readonly primary: Uint8Array;
-  readonly #ttlMs: number;
+  #ttlMs: number;
+  readonly #maxTtlMs: number;
   readonly #isBlocked: KeepAliveOptions["isBlocked"];
   readonly #maxAgeMs: number;
   readonly #onRenewed: HeartbeatOptions["onRenewed"];
@@ -131,7 +137,7 @@ class HeartbeatLoop {
 
   constructor(
     txn: TxnContext,
-    { primary, ttlMs = MANAGED_LOCK_TTL_MS, isBlocked, maxAgeMs, onRenewed }:
+    { primary, ttlMs = MANAGED_LOCK_TTL_MS, maxTtlMs = ttlMs, isBlocked, maxAgeMs, onRenewed }:
       & KeepAliveOptions
       & HeartbeatOptions
       & { readonly primary: Uint8Array },
@@ -139,6 +145,7 @@ class HeartbeatLoop {
   ) {
     this.primary = primary;
     this.#ttlMs = ttlMs;
+    this.#maxTtlMs = maxTtlMs;
     this.#isBlocked = isBlocked;
     this.#maxAgeMs = maxAgeMs ?? txn.session.settings.maxTransactionTtlMs;
     this.#onRenewed = onRenewed;
@@ -176,11 +183,12 @@ class HeartbeatLoop {
 
   /** Never rejects. */
   async #tick(): Promise<void> {
-    let nextMs = this.#ttlMs * INTERVAL_RATIO;
     if (this.#isBlocked?.() === true) {
       this.#renewedAt = this.#now();
-      return this.#schedule(nextMs);
+      return this.#schedule(this.#ttlMs * INTERVAL_RATIO);
     }
+    this.#ttlMs = Math.max(this.#ttlMs, Math.min(2 * (this.#now() - this.#startedAt), this.#maxTtlMs));
+    let nextMs = this.#ttlMs * INTERVAL_RATIO;
     try {
       const stopReason = await this.#send();
       if (this.#isStopped) return;

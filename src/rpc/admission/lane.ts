@@ -9,7 +9,7 @@ import type { Work } from "../../async/operation/work.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import { KvBatchRollback } from "../commands/descriptors.ts";
+import { KvBatchRollback, KvTxnHeartBeat } from "../commands/descriptors.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import { Excess } from "./excess.ts";
@@ -175,8 +175,8 @@ export class Lane implements Outlet<WaitingRequest> {
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
     if (rank === RANKS.low) window.budget.onLowPriority(now);
     else if (rank === RANKS.high) window.budget.onHighPriority(window.state === "limited", now);
-    if (command.cost.endsLocks) window.budget.addCleanup(budgetMs, now);
-    else window.budget.add(budgetMs, estimator.baseMs, now);
+    if (!command.cost.endsLocks) window.budget.add(budgetMs, estimator.baseMs, now);
+    else if (command !== KvTxnHeartBeat) window.budget.addCleanup(budgetMs, now);
     const isNewCall = !command.cost.endsLocks &&
       (work === undefined ? operation.attempts === 0 : work.lane !== this);
     if (work !== undefined) work.lane = this;
@@ -417,7 +417,8 @@ function earlierDeadline({ deadline, existingWork: work }: Operation): Pick<Dead
   return work?.deadline !== undefined && work.deadline.at <= deadline.at ? work.deadline : deadline;
 }
 
-function queueRankOf({ command: { cost }, operation, priority }: AdmissionRequest): number {
+function queueRankOf({ command, command: { cost }, operation, priority }: AdmissionRequest): number {
+  if (command === KvTxnHeartBeat) return RANKS.heartbeat;
   const endsLocks = cost.endsLocks || (cost.writesData && operation.existingWork?.hasLocks === true);
   return endsLocks ? RANKS.endsLocks : rankOf(priority);
 }

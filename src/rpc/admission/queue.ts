@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The queue in which requests wait for a store, and transactions for their start.
 //
-// Waiters are ordered by rank: those that end locks (see `yieldsTo()`), then by priority. Within a priority:
+// Waiters are ordered by rank: heartbeats (see `#next()`), those that end locks (see `yieldsTo()`), then by priority.
+// Within a priority:
 // - While all can be served in time, the earliest deadline goes first.
 // - While the queue is *shedding*, started work goes first, and then the newest call. Otherwise every call would
 //   wait for its whole timeout, also long after the load has fallen.
@@ -44,7 +45,7 @@ export interface Outlet<W> {
 }
 
 /** In the order in which they are served. */
-export const RANKS = { endsLocks: 0, high: 1, normal: 2, low: 3 } as const;
+export const RANKS = { heartbeat: 0, endsLocks: 1, high: 2, normal: 3, low: 4 } as const;
 
 /** Returns the rank of a `CommandPri` of TiKV's request context. */
 export function rankOf(priority: number | undefined): number {
@@ -150,6 +151,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** The number of rejections at the time of the last one, and the time constant with which that decays. */
   readonly #rejections = { count: 0, at: -Infinity, memoryMs: 1 };
   #isDispatching = false;
+  #turnsSinceHeartbeat = Infinity;
   /** The longest wait of a waiter that passed, and the rejections, since the last `admission` event. */
   #queueMs = 0;
   #rejected = 0;
@@ -165,10 +167,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     });
   }
 
-  /** The waiter with the earliest deadline, whatever its rank. */
+  /** The waiter with the earliest deadline, except for heartbeats. */
   get mostUrgent(): W | undefined {
     let earliest: W | undefined;
-    for (const { mostUrgent: waiter } of this.#ranks) {
+    for (let index = RANKS.endsLocks; index <= RANKS.low; index++) {
+      const waiter = this.#ranks[index]?.mostUrgent;
       if (waiter !== undefined && waiter.expiresAt < (earliest?.expiresAt ?? Infinity)) earliest = waiter;
     }
     return earliest;
@@ -182,7 +185,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
       this.#deps.calls.queues.add(this);
     }
     // The long timeout of one cleanup request would make any backlog look as if it could be served in time.
-    if (waiter.rank !== RANKS.endsLocks) {
+    if (waiter.rank > RANKS.endsLocks) {
       this.#lastExpiresAt = Math.max(this.#lastExpiresAt ?? now, waiter.expiresAt);
     }
     this.#bytes += waiter.bytes;
@@ -300,7 +303,14 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.#queueMs = this.#rejected = 0;
   }
 
+  /** Every waiting transaction sends heartbeats. If they all went first, none of those transactions could finish. */
   #next(): W | undefined {
+    const heartbeat = this.#ranks[RANKS.heartbeat]?.mostUrgent;
+    if (heartbeat !== undefined && this.#turnsSinceHeartbeat >= TURNS_BETWEEN_HEARTBEATS) return heartbeat;
+    return this.#nextOther() ?? heartbeat;
+  }
+
+  #nextOther(): W | undefined {
     const first = this.#firstFrom(RANKS.endsLocks);
     if (first?.rank !== RANKS.endsLocks) return first;
     const second = this.#firstFrom(RANKS.high);
@@ -341,17 +351,20 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
 
   #pass(waiter: W, now: number): void {
     this.#queueMs = Math.max(this.#queueMs, now - waiter.queuedAt);
+    this.#turnsSinceHeartbeat = waiter.rank === RANKS.heartbeat ? 0 : this.#turnsSinceHeartbeat + 1;
     this.#remove(waiter);
     this.#outlet.pass(waiter, now);
     waiter.onTurn?.();
   }
 
   #reject(waiter: W, now: number, reason?: string): void {
-    this.countRejection(waiter.expiresAt - waiter.startedAt, now);
+    // A heartbeat is retried, and does not show that any call lacks time.
+    const isCounted = waiter.rank !== RANKS.heartbeat;
+    if (isCounted) this.countRejection(waiter.expiresAt - waiter.startedAt, now);
     this.#remove(waiter);
     this.#deps.calls.rejections.limiter.run(() => {
       const error = this.#outlet.error(waiter, "overloaded", reason);
-      this.#deps.onRejected(error);
+      if (isCounted) this.#deps.onRejected(error);
       waiter.onTurn?.(error);
     });
   }
@@ -375,6 +388,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   }
 }
 
+const TURNS_BETWEEN_HEARTBEATS = 4;
 const TIE_BREAK_MS = 0.001;
 const TIMER_MARGIN_MS = 5;
 const MAX_MEMORY_MS = 1_250;

@@ -27,6 +27,7 @@ import type {
 } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
+import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { windowAround } from "../key_requests.ts";
 import { isPessimisticLock, type LockWaitHandle } from "../locks/lock.ts";
 import { lockConflictError, lockWaitError } from "../locks/write_error.ts";
@@ -390,6 +391,7 @@ function onPrewritten(state: CommitState, batch: PrewriteBatch, response: Prewri
   if (!hasPrimary(state, batch)) return;
   state.options.keepAlive({
     ttlMs: lockTtlMs(state.sizeBytes, 0),
+    maxTtlMs: MANAGED_LOCK_TTL_MS,
     // TiKV does not detect deadlocks between prewrites. Pausing heartbeats lets the lock expire and breaks
     // the cycle.
     isBlocked: () => state.blockedBatches > 0,

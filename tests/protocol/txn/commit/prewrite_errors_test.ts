@@ -357,14 +357,12 @@ test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop 
     await fixture.run(txn.commit());
     await fixture.settle(60_000);
     const heartbeats = fixture.sent("TxnHeartBeat");
-    // Each heartbeat extends the TTL by only 3 s, which bounds the wait after a client crash.
-    assert.deepEqual(
-      heartbeats.map(({ at }) => at - startedAt),
-      Array.from({ length: 9 }, (_, n) => 1_500 * (n + 1)),
-    );
+    assert.deepEqual(heartbeats.map(({ at }) => at - startedAt), [1_500, 3_000, 6_000, 12_000]);
     for (const { at, body: { primaryLock, startVersion, adviseLockTtl } } of heartbeats) {
       assert.deepEqual([textOf([primaryLock])[0], startVersion], ["a", txn.startTs]);
-      assert.equal(Number(adviseLockTtl) + physicalMsOf(txn.startTs) - at, 3_000);
+      // The TTL bounds the wait after a client crash.
+      const ttlMs = Math.min(2 * (at - startedAt), 18_000);
+      assert.equal(Number(adviseLockTtl) + physicalMsOf(txn.startTs) - at, ttlMs);
     }
     assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
   }
