@@ -6,6 +6,7 @@ import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { TimeSlicer } from "../async/time/time_slice.ts";
+import { RpcError } from "../rpc/grpc_status.ts";
 
 /** Region lookups. Implemented by the region cache. */
 export interface RegionSource {
@@ -219,7 +220,7 @@ export interface ShardRunOptions {
 
 /**
  * Processes all shards with bounded concurrency. After the first failure, queued shards are dropped, and
- * those in flight are aborted and awaited, so that no work outlives the call.
+ * those in flight are awaited, usually after an abort, so that no work outlives the call.
  */
 export function runShards<P>(
   shards: readonly P[] | ShardSource<P>,
@@ -374,11 +375,15 @@ class ShardRunner<P> {
     this.#startNext();
   }
 
-  /** The first failure cancels the other shards. */
+  /**
+   * The first failure cancels the other shards, unless a store had no room for a part of a call that has begun.
+   * Canceling would then make the writes in flight undetermined, and hide their load from admission control.
+   */
   #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error };
-    this.#abortController.abort(error);
+    const isRejected = error instanceof RpcError && error.kind === "overloaded";
+    if (!isRejected || this.#parent.attempts === 0) this.#abortController.abort(error);
   }
 }
 

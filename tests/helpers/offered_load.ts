@@ -60,6 +60,18 @@ export async function congest(
   return { done };
 }
 
+/** Gives each store a capacity in requests per second, and the keys that start with its index. */
+export async function spreadOverStores(
+  { cluster }: Pick<VirtualCluster, "cluster">,
+  capacities: readonly number[],
+): Promise<void> {
+  for (let index = 1; index < capacities.length; index++) await cluster.split(`${index}`);
+  for (const [index, { id }] of cluster.stores().entries()) {
+    cluster.setStoreCapacity(id, { serviceMs: 2_000 / (capacities[index] ?? Infinity), concurrency: 2 });
+    await cluster.transferLeader(`${index}/`, id);
+  }
+}
+
 /** Successful calls per second that ended between two times, in seconds. */
 export function goodput(records: readonly CallRecord[], from: number, to: number): number {
   const isCounted = ({ outcome, endedAt }: CallRecord): boolean =>

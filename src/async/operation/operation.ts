@@ -99,7 +99,7 @@ export class Operation {
   get work(): Work {
     if (this.#work !== undefined) return this.#work;
     const work = this.#work = this.#parent?.work ?? new Work();
-    if (this.#parent === undefined) work.isStarted = this.#attempts > 0;
+    if (this.#parent === undefined && this.#attempts > 0) work.start();
     return work;
   }
 

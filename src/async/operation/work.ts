@@ -2,9 +2,13 @@
 
 import type { Deadline } from "../time/deadline.ts";
 
+/** Where a work has sent requests, as one admission lane sees it. */
+export type Progress = "none" | "elsewhere" | "here";
+
 /** A request that waits for admission to a store. */
 export interface WaitingRequest {
-  /** Called when another request of the same work is sent. */
+  readonly isDone: boolean;
+  /** Called when a lane admits its first request of the same work. */
   onWorkStarted(): void;
 }
 
@@ -16,9 +20,10 @@ export class Work {
   readonly isTransaction: boolean;
   /** The deadline of the enclosing `client.transaction()`, which its calls do not inherit. */
   readonly deadline: Pick<Deadline, "at" | "startedAt"> | undefined;
-  isStarted = false;
   /** The admission lane of its latest request. In any other lane, it counts as a new call. */
   lane: object | undefined;
+  /** How many lanes have admitted it while they were shedding other work. */
+  timesChosen = 0;
   /** Whether it has requested pessimistic locks, so that others may be waiting for its commit. */
   hasLocks = false;
   /** How often a transaction has sent requests after waiting for earlier ones. */
@@ -32,6 +37,9 @@ export class Work {
   abandonedWrites = 0;
   /** Called when `abandonedWrites` returns to 0. */
   onWritesReturned: (() => void) | undefined;
+  /** The lanes that have admitted its requests. Most work has only one. */
+  #firstLane: object | undefined;
+  #otherLanes: Set<object> | undefined;
   #waiting: WaitingRequest[] | undefined;
 
   /** @param transaction the deadline of a transaction; `Infinity` if the caller commits it */
@@ -40,7 +48,12 @@ export class Work {
     this.deadline = transaction;
   }
 
-  /** Registers a request that waits before the work has started. */
+  progressIn(lane: object): Progress {
+    if (this.#firstLane === undefined) return "none";
+    return this.#firstLane === lane || this.#otherLanes?.has(lane) === true ? "here" : "elsewhere";
+  }
+
+  /** Registers a request that waits before the work has started in its lane. */
   addWaiting(request: WaitingRequest): void {
     (this.#waiting ??= []).push(request);
   }
@@ -49,11 +62,14 @@ export class Work {
     if (--this.abandonedWrites === 0) this.onWritesReturned?.();
   }
 
-  start(): void {
-    this.isStarted = true;
-    const waiting = this.#waiting;
-    if (waiting === undefined) return;
-    this.#waiting = undefined;
-    for (const request of waiting) request.onWorkStarted();
+  /** Without a lane, it records the requests that preceded this object. */
+  start(lane: object = this, isShedding = false): void {
+    if (this.progressIn(lane) === "here") return;
+    if (isShedding) this.timesChosen++;
+    if (this.#firstLane === undefined) this.#firstLane = lane;
+    else (this.#otherLanes ??= new Set()).add(lane);
+    if (this.#waiting === undefined) return;
+    this.#waiting = this.#waiting.filter(({ isDone }) => !isDone);
+    for (const request of this.#waiting) request.onWorkStarted();
   }
 }

@@ -6,7 +6,8 @@ import { MAX_BURST } from "../../async/time/burst_limiter.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import { afterPendingIo } from "../../async/time/pending_io.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
-import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS } from "./queue.ts";
+import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
+import { rankOf, RANKS } from "./waiter.ts";
 import { WaitingCall } from "./waiting_call.ts";
 
 export class CallQueue implements Outlet<WaitingCall> {

@@ -16,10 +16,11 @@ import { Excess } from "./excess.ts";
 import type { Flow, Sample } from "./flow.ts";
 import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
-import { AdmissionQueue, type Outlet, type QueueDeps, rankOf, RANKS, Waiter } from "./queue.ts";
+import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
 import { NEGLIGIBLE, NOISE, WRITE_SHARE } from "./thresholds.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
+import { rankOf, RANKS, Waiter } from "./waiter.ts";
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
@@ -112,8 +113,9 @@ class WaitingRequest extends Waiter implements Attempt {
   readonly command: Descriptor<unknown, unknown>;
   readonly regionId: bigint | undefined;
   permit: Permit | undefined;
+  readonly #lane: Lane;
 
-  constructor(request: AdmissionRequest, { flow, timeoutMs, regionId }: Attempt) {
+  constructor(lane: Lane, request: AdmissionRequest, { flow, timeoutMs, regionId }: Attempt) {
     const { command, operation: { deadline, work }, bytes } = request;
     const { at: expiresAt, startedAt } = earlierDeadline(request.operation);
     super({ rank: queueRankOf(request), startedAt, expiresAt, signal: deadline.token, bytes });
@@ -122,8 +124,15 @@ class WaitingRequest extends Waiter implements Attempt {
     this.timeoutMs = timeoutMs;
     this.command = command;
     this.regionId = regionId;
-    this.isStarted = work.isStarted;
+    this.progress = work.progressIn(lane);
+    this.timesChosen = work.timesChosen;
     this.roundTrips = work.roundTrips;
+    this.#lane = lane;
+  }
+
+  onWorkStarted(): void {
+    const { work } = this.request.operation;
+    this.#lane.queue.promote(this, work.progressIn(this.#lane), work.timesChosen);
   }
 }
 
@@ -196,7 +205,7 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Resolves to a permit, or to the error of a request that was not sent. */
   wait(request: AdmissionRequest, now: number): Promise<Permit | TikvError> {
     return new Promise((resolve) => {
-      const waiter = new WaitingRequest(request, this.#attemptOf(request));
+      const waiter = new WaitingRequest(this, request, this.#attemptOf(request));
       const { maxWaitMs, operation: { work } } = request;
       const timer = maxWaitMs === undefined
         ? undefined
@@ -208,7 +217,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.#mayHaveContention ||= waiter.flow.hasLockWaits && waiter.command !== KvBatchRollback;
       // A single call has no work until it waits.
       work.lane = this;
-      if (!work.isStarted) work.addWaiting(waiter);
+      if (waiter.progress !== "here") work.addWaiting(waiter);
       this.queue.add(waiter, now, (error) => {
         timer?.cancel();
         this.window.onWaited(this.#deps.clock.now());
@@ -279,7 +288,7 @@ export class Lane implements Outlet<WaitingRequest> {
   yieldsTo({ request, queuedAt, expiresAt }: WaitingRequest, other: WaitingRequest): boolean {
     if (this.#mayHaveContention || !request.command.cost.endsLocks) return false;
     if (other.rank > rankOf(request.priority) || other.expiresAt >= expiresAt) return false;
-    if (other.isStarted && other.flow.writesData && other.queuedAt < queuedAt) return true;
+    if (other.progress !== "none" && other.flow.writesData && other.queuedAt < queuedAt) return true;
     if (request.operation.work.isTransaction) return false;
     // A lasting overload always has older calls, behind which the commits would pile up.
     return !this.queue.isShedding && other.startedAt < queuedAt &&
@@ -361,8 +370,8 @@ export class Lane implements Outlet<WaitingRequest> {
       this.#lockRequests++;
       if (work !== undefined) work.hasLocks = true;
     }
-    if (work?.isTransaction === true && !work.isStarted) this.#deps.onTransaction();
-    work?.start();
+    if (work?.isTransaction === true && work.progressIn(this) === "none") this.#deps.onTransaction();
+    work?.start(this, this.isShedding);
     this.window.onSent(attempt, now);
     return new Permit(this, request, attempt, now);
   }

@@ -5,10 +5,11 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
-import { type AdmissionQueue, RANKS, type Waiter } from "./queue.ts";
+import type { AdmissionQueue } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
 import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
+import { RANKS, type Waiter } from "./waiter.ts";
 import type { Window } from "./window.ts";
 
 interface WaitingRequest extends Waiter, Attempt {
@@ -97,7 +98,7 @@ export class Lateness {
    * may fall. A call with less than the budget is sent, because holding it would only block the queue.
    */
   isFutile(waiter: WaitingRequest, isShedding: boolean, now: number): boolean {
-    const { flow, isStarted, startedAt, expiresAt } = waiter;
+    const { flow, progress, startedAt, expiresAt } = waiter;
     const { inFlight, latencyMs, leastMs, baseMs } = this.#estimator;
     const { state, budget } = this.#window;
     const leftMs = expiresAt - now;
@@ -106,7 +107,7 @@ export class Lateness {
       return false;
     }
     // Started work is at the head of the queue, so it is held only if it would be undetermined.
-    if (isStarted) return state === "limited" && flow.writesData && leftMs < leastMs;
+    if (progress === "here") return state === "limited" && flow.writesData && leftMs < leastMs;
     return (state === "limited" || isShedding) &&
       leftMs < Math.min(Math.max(leastMs, baseMs), latencyMs, flow.typicalMs);
   }
@@ -133,14 +134,14 @@ export class Lateness {
     return scaledMs + laterMs * laterRoundTrips(request.operation, roundTrips);
   }
 
-  #estimateMs({ request: { command, operation }, rank, isStarted }: WaitingRequest): number {
+  #estimateMs({ request: { command, operation }, rank, progress }: WaitingRequest): number {
     const { state } = this.#window;
     const { latencyMs, baseMs, scaledMs } = this.#estimator;
     if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
     if (state !== "limited") {
       return command.cost.writesData ? this.writeMs : state === "queued" ? scaledMs : 0;
     }
-    if (operation.work.isTransaction && !isStarted) return this.transactionMs;
+    if (operation.work.isTransaction && progress === "none") return this.transactionMs;
     return command.isWrite ? this.writeMs : baseMs;
   }
 }

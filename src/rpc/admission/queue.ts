@@ -4,19 +4,18 @@
 // Waiters are ordered by rank: heartbeats (see `#next()`), those that end locks (see `yieldsTo()`), then by priority.
 // Within a priority:
 // - While all can be served in time, the earliest deadline goes first.
-// - While the queue is *shedding*, started work goes first, and then the newest call. Otherwise every call would
-//   wait for its whole timeout, also long after the load has fallen.
-// - If it sheds a *finite* backlog, started work goes first, and then the earliest deadline. The store will have time
-//   for the newer calls afterwards.
+// - While the queue is *shedding*, work that has started here goes first, then work that has started elsewhere, and
+//   then new calls. The last two go newest first, or every call would wait for its whole timeout.
+// - If it sheds a *finite* backlog, they go by their deadlines. The store will have time for the newer calls afterwards.
 
 import type { CallLimit, Evictable } from "../../async/operation/call_limit.ts";
-import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
+import type { Progress } from "../../async/operation/work.ts";
+import { listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Clock } from "../../async/time/clock.ts";
-import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
 import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf, Observer } from "../../observe/events.ts";
-import { HIGH_PRIORITY } from "../commands/context.ts";
+import { Rank, RANKS, type Waiter } from "./waiter.ts";
 
 export interface QueueDeps {
   readonly clock: Clock;
@@ -42,93 +41,6 @@ export interface Outlet<W> {
   pass(waiter: W, now: number): void;
   /** Creates the error of a waiter that did not pass. Without a reason, it describes the overload. */
   error(waiter: W, kind: ErrorKind, reason?: string): TikvError;
-}
-
-/** In the order in which they are served. */
-export const RANKS = { heartbeat: 0, endsLocks: 1, high: 2, normal: 3, low: 4 } as const;
-
-/** Returns the rank of a `CommandPri` of TiKV's request context. */
-export function rankOf(priority: number | undefined): number {
-  return priority === HIGH_PRIORITY ? RANKS.high : priority === 1 ? RANKS.low : RANKS.normal;
-}
-
-export interface WaiterOptions {
-  readonly rank: number;
-  /** When its call began, and when that times out. */
-  readonly startedAt: number;
-  readonly expiresAt: number;
-  readonly signal: AbortSignal | undefined;
-  readonly bytes: number;
-}
-
-export class Waiter implements HeapEntry, AbortListener {
-  readonly rank: number;
-  readonly startedAt: number;
-  readonly expiresAt: number;
-  readonly signal: AbortSignal | undefined;
-  readonly bytes: number;
-  /** Whether its work has already sent a request. */
-  isStarted = false;
-  /** The round trips that its transaction has begun. */
-  roundTrips = 0;
-  heapIndex = -1;
-  /** Its entry in the heap that is ordered by age. */
-  readonly byAge: HeapEntry & { readonly waiter: Waiter } = { heapIndex: -1, waiter: this };
-  queuedAt = 0;
-  /** Set only while it waits. */
-  queue: Pick<AdmissionQueue<Waiter>, "cancel" | "promote"> | undefined;
-  onTurn: ((error?: TikvError) => void) | undefined;
-
-  constructor({ rank, startedAt, expiresAt, signal, bytes }: WaiterOptions) {
-    this.rank = rank;
-    this.startedAt = startedAt;
-    this.expiresAt = expiresAt;
-    this.signal = signal;
-    this.bytes = bytes;
-  }
-
-  get isDone(): boolean {
-    return this.queue === undefined;
-  }
-
-  onAbort(): void {
-    this.queue?.cancel(this);
-  }
-
-  onWorkStarted(): void {
-    this.queue?.promote(this);
-  }
-}
-
-/** The waiters of one rank. */
-class Rank<W extends Waiter> {
-  readonly started = new DeadlineHeap<W>();
-  readonly fresh = new DeadlineHeap<W>();
-  /** The members of `fresh`, newest first. */
-  readonly newest = new DeadlineHeap<Waiter["byAge"]>();
-
-  add(waiter: W): void {
-    // Transactions with the same deadline would otherwise take turns, and all be unfinished when it passes.
-    const at = waiter.expiresAt - waiter.roundTrips * TIE_BREAK_MS;
-    (waiter.isStarted ? this.started : this.fresh).add(waiter, at);
-    if (!waiter.isStarted) this.newest.add(waiter.byAge, -waiter.startedAt);
-  }
-
-  remove(waiter: W): void {
-    (waiter.isStarted ? this.started : this.fresh).remove(waiter);
-    this.newest.remove(waiter.byAge);
-  }
-
-  get mostUrgent(): W | undefined {
-    return this.started.earliestAt <= this.fresh.earliestAt
-      ? this.started.first ?? this.fresh.first
-      : this.fresh.first;
-  }
-
-  mostPromising(isBacklogFinite: boolean): W | undefined {
-    return this.started.first ??
-      (isBacklogFinite ? this.fresh.first : this.newest.first?.waiter as W | undefined);
-  }
 }
 
 export class AdmissionQueue<W extends Waiter> implements Evictable {
@@ -190,7 +102,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     }
     this.#bytes += waiter.bytes;
     waiter.queuedAt = now;
-    waiter.queue = this as AdmissionQueue<Waiter>;
+    waiter.queue = this;
     waiter.onTurn = onTurn;
     this.#ranks[waiter.rank]?.add(waiter);
     if (waiter.signal !== undefined) listenToAbort(waiter.signal, waiter);
@@ -227,10 +139,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
 
   /** The waiters of this rank and of those that go before it. */
   lengthUpTo(rank: number): number {
-    return this.#ranks.reduce(
-      (sum, { fresh, started }, index) => index > rank ? sum : sum + fresh.size + started.size,
-      0,
-    );
+    return this.#ranks.reduce((sum, { size }, index) => index > rank ? sum : sum + size, 0);
   }
 
   /** The waiters, and the rejected calls that would still be waiting if they had been sent. */
@@ -257,7 +166,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
 
   /** Rejects the waiter of the lowest rank that has the least time left, unless all belong to started work. */
   evict(): boolean {
-    const waiter = this.#ranks.findLast(({ fresh }) => fresh.size > 0)?.fresh.first;
+    const waiter = this.#ranks.findLast((rank) => rank.leastPromising !== undefined)?.leastPromising;
     if (waiter === undefined) return false;
     const now = this.#deps.clock.now();
     this.#reject(waiter, now, 'the client has reached "maxPendingCalls"');
@@ -266,9 +175,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   }
 
   /** Moves a waiter ahead of new work, because its own has started. */
-  promote(waiter: W): void {
+  promote(waiter: W, progress: Progress, timesChosen: number): void {
+    if (waiter.progress === progress && waiter.timesChosen === timesChosen) return;
     this.#ranks[waiter.rank]?.remove(waiter);
-    waiter.isStarted = true;
+    waiter.progress = progress;
+    waiter.timesChosen = timesChosen;
     this.#ranks[waiter.rank]?.add(waiter);
   }
 
@@ -320,7 +231,9 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   #firstFrom(highestRank: number): W | undefined {
     for (let index = highestRank; index <= RANKS.low; index++) {
       const rank = this.#ranks[index];
-      const waiter = this.isShedding ? rank?.mostPromising(this.isBacklogFinite) : rank?.mostUrgent;
+      const waiter = this.isShedding || rank?.hasChosenWork === true
+        ? rank?.mostPromising(this.isBacklogFinite)
+        : rank?.mostUrgent;
       if (waiter !== undefined) return waiter;
     }
     return undefined;
@@ -389,7 +302,6 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
 }
 
 const TURNS_BETWEEN_HEARTBEATS = 4;
-const TIE_BREAK_MS = 0.001;
 const TIMER_MARGIN_MS = 5;
 const MAX_MEMORY_MS = 1_250;
 const REPORT_INTERVAL_MS = 100;

@@ -34,7 +34,7 @@ export class TransactionProfile {
 
   /** Records a new request of a transaction. One that is parallel to another, a retry or cleanup adds no round trip. */
   onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, weight: number, now: number): void {
-    if (work.idleSince === undefined || cost.endsLocks) return;
+    if (work.idleSince === undefined || (cost.endsLocks && !cost.writesData)) return;
     work.elsewhereMs += now - work.idleSince;
     work.idleSince = undefined;
     // A transaction without a timeout may stay open for hours.

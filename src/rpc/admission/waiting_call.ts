@@ -2,7 +2,8 @@
 
 import type { Deadline } from "../../async/time/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
-import { type AdmissionQueue, type QueueDeps, rankOf, Waiter } from "./queue.ts";
+import type { AdmissionQueue, QueueDeps } from "./queue.ts";
+import { rankOf, Waiter } from "./waiter.ts";
 
 /** A public call that waits within its timeout, before it has done anything. */
 export class WaitingCall extends Waiter {

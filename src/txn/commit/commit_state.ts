@@ -236,6 +236,8 @@ export interface BatchStatus {
   response?: Promise<unknown> | undefined;
   /** Every request has failed with a lock or a conflict, in which case TiKV writes none of the keys. */
   isRejected?: boolean;
+  /** It has not begun, or has failed before any request was sent. A batch that was regrouped counts as sent. */
+  readonly isUnsent: boolean;
 }
 
 /** Not a literal, which V8 would pretenure; see `bytes/pretenure.ts`. */

@@ -29,7 +29,7 @@
 //   decides it: when another transaction encounters a lock, or through `TxnContext.forceOutcome()`, which
 //   runs for `UndeterminedError.resolve()` and in the background once the requests have returned.
 // - In 2PC the primary is committed before any other batch. A rollback also starts with the primary,
-//   unless TiKV rejected its prewrite.
+//   unless its prewrite was never sent or TiKV rejected it.
 // - All keys have the same commitTs. Only the primary's Commit may be retried with a later one, after a reader
 //   has pushed its min_commit_ts.
 // - commitTs exceeds startTs, forUpdateTs, and the timestamp of every read of the transaction.
@@ -136,13 +136,18 @@ function rollBackInBackground(state: CommitState): void {
     return;
   }
   // Skip the keys that were never locked. BatchRollback would write a rollback record, and hold the key's
-  // scheduler latch for a Raft round trip, which on a hot key delays the transactions that can commit.
-  const rejected = state.batches.flatMap((batch) => batch.isRejected === true ? batch.mutations : []);
-  const skipped = new KeySet(rejected.flatMap((mutation) => isLocked(mutation) ? [] : mutation.key));
+  // scheduler latch for a Raft round trip, which on a hot key delays the transactions that can commit. An
+  // overloaded store would get a rollback for every prewrite that admission control has kept from it.
+  const unlocked = state.batches.flatMap((batch) =>
+    batch.isRejected === true || batch.isUnsent ? batch.mutations : []
+  );
+  const skipped = new KeySet(unlocked.flatMap((mutation) => isLocked(mutation) ? [] : mutation.key));
   if (skipped.size === mutations.length) return;
   // Even a rejected primary needs a rollback record if another key was locked. Once client-go has encountered
   // that lock, it polls the primary until it finds a record or the TTL expires (`getTxnStatusFromLock`).
-  const isPrimaryRejected = skipped.delete(primary);
+  // That wait is accepted if the primary's batch, which is the first, could not even be sent.
+  const isPrimaryUnlocked = skipped.has(primary);
+  if (state.batches[0]?.isUnsent !== true) skipped.delete(primary);
   const keys = mutations.map(({ key }) => key).filter((key) => !skipped.has(key));
   startInBackground(txn, { kind: "clean-up", budgetMs: CLEANUP_TIMEOUT_MS }, async (operation) => {
     const sender = idempotentSender(txn.session.routing.sender);
@@ -157,8 +162,8 @@ function rollBackInBackground(state: CommitState): void {
       return undefined;
     };
     // Roll back the primary first: if it could still commit after a secondary is rolled back, the transaction
-    // would not be atomic. A rejected primary cannot commit.
-    const rest = isPrimaryRejected ? keys : await sendPrimary(txn, { keys, primary }, { operation, send });
+    // would not be atomic. A primary without a lock cannot commit.
+    const rest = isPrimaryUnlocked ? keys : await sendPrimary(txn, { keys, primary }, { operation, send });
     await sendKeys(txn, rest, { operation, send });
   });
 }

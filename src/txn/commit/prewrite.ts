@@ -216,6 +216,7 @@ async function prewriteBatch(
   batch: PrewriteBatch,
   operation: Operation,
 ): Promise<PrewriteBatch[] | undefined> {
+  batch.isUnsent = false;
   if (batch.undeterminedReason !== undefined) operation.markUndetermined(batch.undeterminedReason);
   try {
     for (;;) {
@@ -250,6 +251,7 @@ async function prewriteBatch(
       if (!await handleKeyErrors(state, { batch, errors: response.errors }, operation)) return undefined;
     }
   } catch (error) {
+    batch.isUnsent = !batch.isSent;
     if (batch.isRejected === true && error instanceof WriteConflictError) {
       state.conflict ??= error;
       // Throwing cancels the other batches, which would then need a rollback even if TiKV rejects them too.
@@ -455,6 +457,7 @@ class PrewriteBatch implements BatchStatus {
   readonly mutations: readonly CommitMutation[];
   response: Promise<unknown> | undefined;
   isRejected = false;
+  isUnsent = true;
   /** The number of the transaction's keys in the region, or `MAX_TXN_SIZE`. */
   readonly txnSize: bigint;
   /** A request with these keys has been sent. */

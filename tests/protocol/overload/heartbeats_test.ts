@@ -8,7 +8,7 @@ import type { Client } from "../../../mod.ts";
 import { kindOf } from "../../../src/errors.ts";
 import { Draw } from "../../admission/scene.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
-import { offerLoad } from "../../helpers/offered_load.ts";
+import { offerLoad, spreadOverStores } from "../../helpers/offered_load.ts";
 import { startVirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -58,12 +58,8 @@ for (const [name, { requests, run }] of Object.entries(JOBS)) {
       const [count, capacity] = [draw.int(1_000, 2_000), draw.log(50, 120)];
       const neededMs = 1_000 * count * requests / capacity;
       await using fixture = await startVirtualCluster({ stores: 2 });
-      const { clock, cluster } = fixture;
-      await clock.run(cluster.split("1"));
-      for (const [index, { id }] of cluster.stores().entries()) {
-        cluster.setStoreCapacity(id, { serviceMs: 1_000 / capacity, concurrency: 2 - index });
-        await clock.run(cluster.transferLeader(`${index}/`, id));
-      }
+      const { clock } = fixture;
+      await clock.run(spreadOverStores(fixture, [2 * capacity, capacity]));
       let rejected = 0;
       const client = await fixture.open({
         timeoutMs: 3 * neededMs,

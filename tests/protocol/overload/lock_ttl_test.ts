@@ -10,7 +10,7 @@ import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_c
 
 const SLOW = { timeout: 300_000 };
 /** The store needs 40 s for the backlog of `congest()`, which goes before a call of low priority. */
-const CLUSTER = { stores: 1, dataMode: "mixed", storeCapacity: { serviceMs: 40, concurrency: 2 } } as const;
+const CLUSTER = { stores: 1, storeCapacity: { serviceMs: 40, concurrency: 2 } } as const;
 const CLIENT = { timeoutMs: 120_000, dataMode: "mixed" } as const;
 
 /** Returns the path of a commit that waits while another client's read advances the store's max_ts. */
