@@ -12,11 +12,11 @@ import {
   Playground,
   SeededRandom,
 } from "../../src/playground/mod.ts";
-import { type Disturbance, type Load, type Scene, strengthAt } from "./scene.ts";
+import { type Disturbance, type Load, type Scene, SPANNING_WORKLOADS, strengthAt } from "./scene.ts";
 
 export interface Call {
   readonly load: Load;
-  /** The index of the store that leads its first key. */
+  /** The lowest index of the stores that lead its keys. */
   readonly store: number;
   readonly startedAt: number;
   readonly endedAt: number;
@@ -167,11 +167,13 @@ class Stage {
     const startedAt = this.#now;
     const id = this.#started++;
     const region = load.workload === "hot key" ? 0 : load.region ?? turn % (2 * length);
-    const keys = { key: `${region}/${id}`, otherKey: `${(region + length) % (2 * length)}/${id}` };
+    const otherRegion = (region + (load.workload in SPANNING_WORKLOADS ? 1 : length)) % (2 * length);
+    const keys = { key: `${region}/${id}`, otherKey: `${otherRegion}/${id}` };
     const outcome = await this.#perform(client, load, keys).then(() => "ok", (error) => {
       return types.isNativeError(error) && Object.hasOwn(error, "message") ? kindOf(error) : "not native";
     });
-    this.#calls.push({ load, store: region % length, startedAt, endedAt: this.#now, outcome });
+    const store = Math.min(region % length, otherRegion % length);
+    this.#calls.push({ load, store, startedAt, endedAt: this.#now, outcome });
   }
 
   #perform(
@@ -184,18 +186,28 @@ class Stage {
     if (workload === "raw get") return client.raw.get(key, { timeoutMs });
     if (workload === "raw put") return client.raw.put(key, value, { timeoutMs });
     if (workload === "raw scan") return client.raw.scan({ prefix: `${key}/` }, { timeoutMs }).toArray();
+    if (workload === "batch get") return client.raw.batchGet([key, otherKey], { timeoutMs });
+    if (workload === "batch put") return client.raw.batchPut([[key, value], [otherKey, "1"]], { timeoutMs });
+    const isBlind = workload === "two stores" || workload === "two phases";
     const isPessimistic = workload === "pessimistic" || workload === "hot key";
     return client.transaction(async (txn) => {
       if (workload === "hot key") await txn.getForUpdate("0/hot", { timeoutMs });
       else if (workload === "pessimistic") await txn.getForUpdate(key, { timeoutMs });
-      else if (workload !== "write") await txn.get(key, { timeoutMs });
+      else if (workload === "serializable") await txn.get(otherKey, { timeoutMs });
+      else if (workload !== "write" && !isBlind) await txn.get(key, { timeoutMs });
       for (let row = 0; workload === "long" && row < 4; row++) await txn.get(`${key}/${row}`, { timeoutMs });
       if (callbackMs > 0) await this.#sleepUntil(this.#now + callbackMs);
       if (workload === "read") return;
       txn.put(workload === "hot key" ? "0/hot" : key, value);
       if (workload === "pessimistic") txn.put(`${key}/other`, "1");
-      if (workload === "two regions") txn.put(otherKey, "1");
-    }, { timeoutMs, priority, mode: isPessimistic ? "pessimistic" : "optimistic" });
+      if (workload === "two regions" || isBlind) txn.put(otherKey, "1");
+    }, {
+      timeoutMs,
+      priority,
+      mode: isPessimistic ? "pessimistic" : "optimistic",
+      commit: workload === "two phases" ? "2pc" : undefined,
+      isolation: workload === "serializable" ? "serializable" : undefined,
+    });
   }
 
   get #now(): number {

@@ -4,8 +4,18 @@
 
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
+/** Calls with two keys, on neighboring stores if there are several. */
+export const SPANNING_WORKLOADS = {
+  "batch get": { requests: 2, roundTrips: 1, isTransaction: false },
+  "batch put": { requests: 2, roundTrips: 1, isTransaction: false },
+  "two stores": { requests: 4, roundTrips: 1, isTransaction: true },
+  "two phases": { requests: 4, roundTrips: 2, isTransaction: true },
+  "serializable": { requests: 4, roundTrips: 4, isTransaction: true },
+} as const;
+
 /** The store requests of one call, and how many of them follow each other before it returns. */
 export const WORKLOADS = {
+  ...SPANNING_WORKLOADS,
   "raw get": { requests: 1, roundTrips: 1, isTransaction: false },
   "raw put": { requests: 1, roundTrips: 1, isTransaction: false },
   "raw scan": { requests: 1, roundTrips: 1, isTransaction: false },
@@ -107,7 +117,12 @@ export function drawScene(seed: number, scale = 1): Scene {
   const theme = draw.pick(THEMES);
   const isFree = theme === "free";
   const workloads = Array.from({ length: draw.chance(0.35) ? 2 : 1 }, () => {
-    return draw.pick(theme === "priority" ? TRANSACTIONS : PLAIN_WORKLOADS);
+    return draw.pick(
+      PLAIN_WORKLOADS.filter((name) =>
+        (theme !== "priority" || WORKLOADS[name].isTransaction) &&
+        (seed >= FIRST_SPANNING_SEED || !(name in SPANNING_WORKLOADS))
+      ),
+    );
   });
   const roundTrips = Math.max(...workloads.map((name) => WORKLOADS[name].roundTrips));
   const timeoutMs = draw.chance(0.2) ? 20_000 : draw.log(300, draw.chance(0.7) ? 5_000 : 300_000);
@@ -305,4 +320,5 @@ const THEMES = [
 const SHAPES = ["open", "open", "open", "closed", "closed", "burst"] as const;
 const SUSTAINED_SHAPES = ["open", "open", "open", "closed"] as const;
 const PLAIN_WORKLOADS = (Object.keys(WORKLOADS) as Workload[]).filter((name) => name !== "hot key");
-const TRANSACTIONS = PLAIN_WORKLOADS.filter((name) => WORKLOADS[name].isTransaction);
+/** Lower seeds draw no spanning workload, so that those which tests and the manual name keep their scenes. */
+const FIRST_SPANNING_SEED = 500_000;
