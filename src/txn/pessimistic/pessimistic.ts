@@ -499,13 +499,10 @@ export class PessimisticLocks implements LockListener {
       isFirstLock: isSingle && this.size === 0 && undetermined.size === 0 && !this.hasPreLocks &&
         options.isInCommit !== true,
       allowsConflict: options.isFair && isSingle && !options.isShared,
+      untried: undetermined.size === 0 ? targets : targets.filter(({ key }) => !undetermined.has(key)),
     });
     // An error response proves that a key is not locked only for a single-key request or a no-wait batch.
-    if (isSingle || options.onBlocked !== undefined) {
-      call.conclusive = undetermined.size === 0
-        ? targets
-        : targets.filter(({ key }) => !undetermined.has(key));
-    }
+    if (isSingle || options.onBlocked !== undefined) call.conclusive = call.untried;
     // From here a request may be in flight, even after the call ends.
     for (const { key } of targets) undetermined.add(key);
     return call;
@@ -513,11 +510,14 @@ export class PessimisticLocks implements LockListener {
 
   /** Handles a failed call: backs off if a new forUpdateTs may succeed, and otherwise throws the error. */
   #backOffOrThrow(
-    { options, conclusive = [] }: LockCall,
+    { options, untried, sent, conclusive = [] }: LockCall,
     error: unknown,
     operation: Operation,
   ): Promise<unknown> {
     if (this.#requested.length === 1) conclusive.forEach(({ key }) => this.#undetermined.delete(key));
+    // An overloaded store would otherwise get a rollback for every request that admission control has kept from it.
+    const sentTargets = new Set(sent.flat());
+    for (const target of untried) if (!sentTargets.has(target)) this.#undetermined.delete(target.key);
     if (!(error instanceof WriteConflictError)) throw error;
     // In WakeUpModeNormal, TiKV wakes a waiter with a write conflict even if nothing was committed.
     if (options.forUpdateTs !== undefined && error.conflictCommitTs > options.forUpdateTs) throw error;

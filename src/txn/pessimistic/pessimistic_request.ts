@@ -125,6 +125,10 @@ export class LockCall {
   readonly listener: LockListener;
   /** The acquired locks, in the order of their responses. */
   readonly locked: LockedKey[] = nonPretenuredArray();
+  /** The targets that no earlier request can have locked. */
+  readonly untried: readonly LockTarget[];
+  /** The targets of each batch that has ended after it sent a request. */
+  readonly sent: (readonly LockTarget[])[] = nonPretenuredArray();
   /** The targets that are locked only if a response says so. Cleared when a request is abandoned. */
   conclusive: readonly LockTarget[] | undefined;
   /** Whether a batch was skipped; see `LockCallOptions.onBlocked`. */
@@ -132,7 +136,7 @@ export class LockCall {
 
   constructor(
     listener: LockListener,
-    init: Omit<LockCall, "listener" | "locked" | "conclusive" | "isBlocked">,
+    init: Omit<LockCall, "listener" | "locked" | "sent" | "conclusive" | "isBlocked">,
   ) {
     this.options = init.options;
     this.txn = init.txn;
@@ -141,6 +145,7 @@ export class LockCall {
     this.waitUntil = init.waitUntil;
     this.isFirstLock = init.isFirstLock;
     this.allowsConflict = init.allowsConflict;
+    this.untried = init.untried;
     this.listener = listener;
   }
 }
@@ -248,6 +253,7 @@ async function lockBatch(
   operation: Operation,
 ): Promise<LockBatch[] | undefined> {
   const { call } = batch;
+  const { attempts: earlierAttempts } = operation;
   let blockers: Blockers | undefined;
   try {
     for (;;) {
@@ -288,6 +294,7 @@ async function lockBatch(
     throw explainTimeout(call, { error, blocker: blockers?.blocker }, operation);
   } finally {
     blockers?.watch.done();
+    if (operation.attempts > earlierAttempts) call.sent.push(batch.targets);
   }
 }
 

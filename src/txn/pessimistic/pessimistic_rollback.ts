@@ -48,6 +48,10 @@ export class PendingRollbacks {
     for (const key of keys) if (this.#running.get(key) === done) this.#running.delete(key);
   }
 
+  isRunning(key: Uint8Array): boolean {
+    return this.#running.has(key);
+  }
+
   /** Waits for in-flight rollbacks of `keys`, which could otherwise remove a newly acquired lock. */
   async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     const rollbacks = keys.flatMap((key) => this.#running.get(key) ?? []);
@@ -145,6 +149,10 @@ export class AbandonedLockRequests {
   /** Like {@linkcode end}, in the background. */
   endInBackground(outcome: TxnEndState, keys: readonly Uint8Array[]): void {
     this.#txnOutcome = outcome;
+    // A failed call is already releasing its keys, and only an abandoned request could lock them again.
+    if (this.#pending.size === 0 && !this.hasLost) {
+      keys = keys.filter((key) => !this.rollbacks.isRunning(key));
+    }
     if (keys.length === 0 && (outcome === "committed" || !this.hasLost)) return;
     void startInBackground(
       this.#txn,
