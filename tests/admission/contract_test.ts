@@ -10,6 +10,8 @@ import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 const SEEDS = 16;
+/** The first scenes with calls that span stores. */
+const SPANNING_SEEDS = [500001, 500002, 500003, 500004, 500005];
 /** Scenes that each showed a fault of an earlier design. */
 const REGRESSIONS = [
   // A burst that exceeded the attempt timeout was sent twice, so the job ran out of time.
@@ -54,13 +56,17 @@ const REGRESSIONS = [
   450430,
   // Transactions had a longer budget under a limit, although none of their requests was faster than the others.
   480115,
+  // The heartbeats of the waiting commits took the whole store.
+  490298,
 ];
 /** The rules that a scene still breaks at the start of its overload; see "Where it falls short" in the manual. */
 const KNOWN_MISSES: Record<number, number[]> = { 5: [4, 5], 10: [4, 5], 1120: [5] };
 /** The undetermined calls of the scenes that miss only that part of rule 4. */
 const KNOWN_UNDETERMINED: Record<number, number> = { 6: 3 };
 
-for (const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...REGRESSIONS]) {
+for (
+  const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...SPANNING_SEEDS, ...REGRESSIONS]
+) {
   const scene = drawScene(seed);
   test(`scene ${seed} (${scene.theme}) keeps the contract`, SLOW, async () => {
     const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };

@@ -22,6 +22,8 @@ export class Work {
   readonly deadline: Pick<Deadline, "at" | "startedAt"> | undefined;
   /** The admission lane of its latest request. In any other lane, it counts as a new call. */
   lane: object | undefined;
+  /** The `TransactionProfile` that has recorded its latest request. */
+  profile: object | undefined;
   /** How many lanes have admitted it while they were shedding other work. */
   timesChosen = 0;
   /** Whether it has requested pessimistic locks, so that others may be waiting for its commit. */

@@ -284,8 +284,11 @@ export class Lane implements Outlet<WaitingRequest> {
     return this.lateness.neededMs(waiter, others + this.#deps.waitingBefore(this), queue);
   }
 
-  /** Keeps the background commits of a burst's first transactions from using up the time of the others. */
+  /** Keeps commits from using up the time of more important calls, or of the other transactions of their burst. */
   yieldsTo({ request, queuedAt, expiresAt }: WaitingRequest, other: WaitingRequest): boolean {
+    // Calls of higher priority go first, unless they are an overload that would keep the locks in place.
+    const ahead = this.queue.lengthUpTo(other.rank) - this.queue.lengthUpTo(RANKS.endsLocks);
+    if (other.rank < rankOf(request.priority) && ahead <= Math.max(1, this.window.size)) return true;
     if (this.#mayHaveContention || !request.command.cost.endsLocks) return false;
     if (other.rank > rankOf(request.priority) || other.expiresAt >= expiresAt) return false;
     if (other.progress !== "none" && other.flow.writesData && other.queuedAt < queuedAt) return true;

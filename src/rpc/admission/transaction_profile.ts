@@ -32,10 +32,15 @@ export class TransactionProfile {
     this.#firstShare += (Number(isFirst) - this.#firstShare) * FIRST_SHARE_GAIN;
   }
 
-  /** Records a new request of a transaction. One that is parallel to another, a retry or cleanup adds no round trip. */
+  /**
+   * Records a new request of a transaction. One that is parallel to another, a retry or cleanup adds no round trip, but
+   * each lane that takes part in a round trip learns of it.
+   */
   onRequest(work: Work, { cost }: Descriptor<unknown, unknown>, weight: number, now: number): void {
-    if (work.idleSince === undefined || (cost.endsLocks && !cost.writesData)) return;
-    work.elsewhereMs += now - work.idleSince;
+    const { idleSince } = work;
+    if ((cost.endsLocks && !cost.writesData) || (idleSince === undefined && work.profile === this)) return;
+    work.profile = this;
+    work.elsewhereMs += now - (idleSince ?? now);
     work.idleSince = undefined;
     // A transaction without a timeout may stay open for hours.
     if (work.deadline === undefined || work.deadline.at === Infinity) return;
@@ -44,8 +49,9 @@ export class TransactionProfile {
     const age = Math.min(1, (now - this.#updatedAt) / timeoutMs);
     this.#updatedAt = now;
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
-    this.countRoundTrip(work.roundTrips === 0);
-    const excess = ++work.roundTrips - this.roundTrips;
+    if (idleSince !== undefined) work.roundTrips++;
+    this.countRoundTrip(work.roundTrips === 1);
+    const excess = work.roundTrips - this.roundTrips;
     if (excess >= 0) this.#confirmedAt = now;
     // The first requests of transactions that run in step do not show that they have become shorter.
     const fallGain = now - this.#confirmedAt < timeoutMs ? SLOW_GAIN : Math.max(SLOW_GAIN, age);

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Client } from "../../../mod.ts";
+import type { Client, TransactionOptions } from "../../../mod.ts";
 import { Draw } from "../../admission/scene.ts";
 import {
   countOutcomes,
@@ -23,8 +23,8 @@ function keysOf(index: number, perStore = 1): string[] {
   return Array.from({ length: 3 * perStore }, (_, part) => `${part % 3}/${index}/${part}`);
 }
 
-function writeAll(client: Client, index: number, commit: "auto" | "2pc" = "auto"): Promise<void> {
-  return client.transaction((txn) => keysOf(index).forEach((key) => txn.put(key, "value")), { commit });
+function writeAll(client: Client, index: number, options: TransactionOptions = {}): Promise<void> {
+  return client.transaction((txn) => keysOf(index).forEach((key) => txn.put(key, "value")), options);
 }
 
 /** `requests` counts those to each store. */
@@ -41,6 +41,10 @@ const WORKLOADS = {
       client.transaction((txn) => Promise.all(keysOf(index, 2).map((key) => txn.get(key)))),
   },
   "transactions": { requests: 2, run: writeAll },
+  "pessimistic transactions": {
+    requests: 3,
+    run: (client, index) => writeAll(client, index, { mode: "pessimistic" }),
+  },
 } satisfies Record<string, Workload>;
 
 for (const [name, { requests, run }] of Object.entries(WORKLOADS)) {
@@ -87,7 +91,11 @@ for (const commit of ["auto", "2pc"] as const) {
             observe: (event) =>
               void (event.type === "rpc" && event.storeId === slowId && methods.push(event.method)),
           })).with({ timeoutMs: 2_000 });
-          const records = await offerLoad(fixture, [[90, 12]], (index) => writeAll(client, index, commit));
+          const records = await offerLoad(
+            fixture,
+            [[90, 12]],
+            (index) => writeAll(client, index, { commit }),
+          );
           await fixture.sleep(5_000);
           const committed = records.filter(({ outcome }) => outcome === "ok");
           const count = (method: string): number => methods.filter((sent) => sent === method).length;
@@ -123,3 +131,24 @@ test("the commit of a primary key counts as a round trip of its transaction", SL
     assert.ok(goodput(records, 2, 6) > 0.8 * 75, `${goodput(records, 2, 6)}`);
   }, { stores: 1, storeCapacity: { serviceMs: 20, concurrency: 3 } });
 });
+
+for (const mode of ["optimistic", "pessimistic"] as const) {
+  test(`the commits of a low-priority job (${mode}) do not delay calls of high priority`, SLOW, async () => {
+    await withVirtualCluster(async (fixture) => {
+      await spreadOverStores(fixture, [200, 100, 200]);
+      const client = fixture.client.with({ timeoutMs: 5_000 });
+      const [job, urgent] = await Promise.all([
+        offerLoad(fixture, [[200, 20]], (index) => writeAll(client, index, { mode, priority: "low" })),
+        offerLoad(fixture, [[10, 20]], (index) =>
+          client.transaction(async (txn) => {
+            await txn.get(`${index % 3}/urgent/${index}`);
+            txn.put(`${index % 3}/urgent/${index}`, "value");
+          }, { priority: "high", timeoutMs: 1_000 })),
+      ]);
+      // The job's first burst is sent before the stores have been measured.
+      const failed = urgent.slice(20).filter(({ outcome }) => outcome !== "ok");
+      assert.equal(failed.length, 0, JSON.stringify(countOutcomes(failed)));
+      assert.ok(goodput(job, 10, 20) > 20);
+    });
+  });
+}
