@@ -450,8 +450,9 @@ export interface ClientOptions {
   readonly asyncCommitMaxKeyBytes?: number | undefined;
   /**
    * How far the commit timestamp of an async or one-phase commit may be past the start of the commit, up to a
-   * minute. A slower commit falls back to two-phase commit. The locks of a pessimistic async commit have at
-   * least this TTL, so a larger value delays lock resolution after a client crash.
+   * minute. A slower commit falls back to two-phase commit. The window restarts after a wait for admission or
+   * for a resource group, unless the transaction has `checkSchema`. The locks of a pessimistic async commit
+   * have at least this TTL, so a larger value delays lock resolution after a client crash.
    *
    * @default {2000} `async-commit.safe-window`
    */

@@ -377,13 +377,16 @@ class ShardRunner<P> {
 
   /**
    * The first failure cancels the other shards, unless a store had no room for a part of a call that has begun.
-   * Canceling would then make the writes in flight undetermined, and hide their load from admission control.
+   * Canceling would then make the writes in flight undetermined, and hide their load from admission control. An early
+   * rejection still cancels them, because one that keeps retrying would hold the locks of the call until its deadline.
    */
   #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error };
     const isRejected = error instanceof RpcError && error.kind === "overloaded";
-    if (!isRejected || this.#parent.attempts === 0) this.#abortController.abort(error);
+    const { attempts, deadline } = this.#parent;
+    if (isRejected && attempts > 0 && Math.floor(deadline.remainingMs()) <= deadline.elapsedMs()) return;
+    this.#abortController.abort(error);
   }
 }
 
