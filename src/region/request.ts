@@ -62,6 +62,8 @@ export interface RequestOptions {
 export interface LateResponseHandler {
   /** How long to wait for a response, measured from sending the attempt. */
   readonly timeoutMs: number;
+  /** How long a healthy store may hold the request, such as for a lock. */
+  readonly storeWaitMs: number;
   /**
    * Called for each abandoned attempt with a promise of its undecoded response. The promise rejects if no
    * response arrives.
@@ -303,6 +305,7 @@ function send<I, O>(
     deadline: attemptDeadline,
     action: `call ${command.name} at ${address}`,
     lateHandler,
+    permit,
     // The handler's spans need the caller's async context, which a shared timer lacks.
     timers: operation.tracing === undefined ? options.timers : undefined,
   });
@@ -316,10 +319,11 @@ function encodeBody<I, O>(request: RegionRequest<I, O>): EncodedMessage {
 /** Waits for the response until the deadline. On failure, passes the pending response to `lateHandler`. */
 function raceDeadline<O>(
   response: Promise<O>,
-  { deadline, action, lateHandler, timers }: {
+  { deadline, action, lateHandler, permit, timers }: {
     readonly deadline: Deadline;
     readonly action: string;
     readonly lateHandler: LateResponseHandler;
+    readonly permit: Permit | undefined;
     readonly timers: Timers | undefined;
   },
 ): Promise<O> {
@@ -328,6 +332,10 @@ function raceDeadline<O>(
     const abandon = (reason: unknown): void => {
       if (isDone) return;
       isDone = true;
+      // Admission control would otherwise notice a silent store only when the handler gives up.
+      if (permit !== undefined && deadline.clock.now() - permit.sentAt > lateHandler.storeWaitMs) {
+        permit.settle(true, reason);
+      }
       lateHandler.onResponse(response);
       reject(reason);
     };

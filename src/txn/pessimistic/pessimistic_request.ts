@@ -158,6 +158,7 @@ class LockBatch implements LateResponseHandler {
   isRetry: boolean;
   /** After the lock TTL, other transactions can resolve any lock that a late response has acquired. */
   readonly timeoutMs = MANAGED_LOCK_TTL_MS;
+  storeWaitMs = 0;
 
   constructor(
     call: LockCall,
@@ -304,6 +305,7 @@ function sendLock(
   operation: Operation,
 ): Promise<PessimisticLockResponse | typeof STALE> {
   const { session: { routing: { sender } }, context } = batch.call.txn;
+  batch.storeWaitMs = Number(waitMs);
   const options = { ...NO_PRETENURE, context, isRetry: batch.isRetry, lateHandler: batch };
   const request = sender.request(COMMANDS.KvPessimisticLock, lockBody(batch.call, batch, waitMs), options);
   request.timedFields = () => ({ lockTtl: managedLockTtl(batch.call.txn) });

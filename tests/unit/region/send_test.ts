@@ -152,6 +152,7 @@ describe("RegionSender.send()", () => {
     await using fixture = new RegionFixture();
     const lateResponses: Promise<unknown>[] = [];
     const lateHandler = {
+      storeWaitMs: 0,
       timeoutMs: 9_000,
       onResponse: (response: Promise<unknown>) => void lateResponses.push(response),
     };
