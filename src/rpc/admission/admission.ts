@@ -6,7 +6,8 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { CallQueue } from "./call_queue.ts";
-import { type AdmissionRequest, Lane, type LaneDeps } from "./lane.ts";
+import { Lane, type LaneDeps } from "./lane.ts";
+import type { AdmissionRequest } from "./lane_request.ts";
 import type { QueueDeps } from "./queue.ts";
 import { StartQueue } from "./start_queue.ts";
 

@@ -1,11 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The requests to one store that share a window and a queue.
 
-import type { Deadline } from "../../async/time/deadline.ts";
 import { afterPendingIo } from "../../async/time/pending_io.ts";
-import type { Operation } from "../../async/operation/operation.ts";
 import { withoutStackTrace } from "../../async/operation/rejections.ts";
-import type { Work } from "../../async/operation/work.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
@@ -13,14 +10,21 @@ import { KvBatchRollback, KvTxnHeartBeat } from "../commands/descriptors.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import { Excess } from "./excess.ts";
-import type { Flow, Sample } from "./flow.ts";
+import type { Flow } from "./flow.ts";
+import {
+  type AdmissionRequest,
+  earlierDeadline,
+  Permit,
+  queueRankOf,
+  WaitingRequest,
+} from "./lane_request.ts";
 import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
 import { NEGLIGIBLE, NOISE, WRITE_SHARE } from "./thresholds.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
-import { rankOf, RANKS, Waiter } from "./waiter.ts";
+import { rankOf, RANKS } from "./waiter.ts";
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
@@ -38,102 +42,6 @@ export interface LaneDeps extends QueueDeps {
   readonly waitingBefore: (lane: Lane) => number;
   readonly demandBefore: (lane: Lane, now: number) => number;
   readonly rejectionsBefore: (lane: Lane) => number;
-}
-
-export interface AdmissionRequest {
-  readonly command: Descriptor<unknown, unknown>;
-  readonly operation: Operation;
-  readonly attemptTimeoutMs: number;
-  /** The `CommandPri` of TiKV's request context. */
-  readonly priority: number | undefined;
-  readonly regionId?: bigint | undefined;
-  readonly bytes: number;
-  /** After this time in the queue, the error is a `timeout`, on which the caller tries another replica. */
-  readonly maxWaitMs?: number | undefined;
-}
-
-/** A request's place in the window. */
-export class Permit implements Sample, Attempt {
-  readonly command: Descriptor<unknown, unknown>;
-  readonly work: Work | undefined;
-  readonly flow: Flow;
-  readonly timeoutMs: number;
-  readonly regionId: bigint | undefined;
-  readonly sequence: number;
-  readonly load: number;
-  readonly flowLoad: number;
-  readonly servedBefore: number;
-  readonly callRate: number;
-  readonly sentAt: number;
-  /** When its call times out. */
-  readonly expiresAt: number;
-  /** Whether the channel has the request, and will call `settle()`. */
-  isInChannel = false;
-  #lane: Lane | undefined;
-
-  constructor(
-    lane: Lane,
-    { command, operation }: AdmissionRequest,
-    { flow, timeoutMs, regionId }: Attempt,
-    now: number,
-  ) {
-    const { estimator } = lane;
-    this.#lane = lane;
-    this.command = command;
-    this.work = operation.existingWork;
-    this.flow = flow;
-    this.timeoutMs = timeoutMs;
-    this.regionId = regionId;
-    this.sequence = estimator.onSent(this.flow, now);
-    this.load = estimator.inFlight;
-    this.flowLoad = this.flow.inFlight;
-    this.servedBefore = this.flow.totalServed;
-    this.callRate = estimator.arrivals.callRate;
-    this.sentAt = now;
-    this.expiresAt = earlierDeadline(operation).at;
-  }
-
-  /** Frees the place, and learns from the response or error. Idempotent. */
-  settle(isError: boolean, outcome: unknown, now?: number): void {
-    const lane = this.#lane;
-    this.#lane = undefined;
-    lane?.settle(this, isError, outcome, now);
-  }
-
-  /** Frees the place of a request that was not sent. Idempotent. */
-  release(): void {
-    this.settle(true, undefined);
-  }
-}
-
-class WaitingRequest extends Waiter implements Attempt {
-  readonly request: AdmissionRequest;
-  readonly flow: Flow;
-  readonly timeoutMs: number;
-  readonly command: Descriptor<unknown, unknown>;
-  readonly regionId: bigint | undefined;
-  permit: Permit | undefined;
-  readonly #lane: Lane;
-
-  constructor(lane: Lane, request: AdmissionRequest, { flow, timeoutMs, regionId }: Attempt) {
-    const { command, operation: { deadline, work }, bytes } = request;
-    const { at: expiresAt, startedAt } = earlierDeadline(request.operation);
-    super({ rank: queueRankOf(request), startedAt, expiresAt, signal: deadline.token, bytes });
-    this.request = request;
-    this.flow = flow;
-    this.timeoutMs = timeoutMs;
-    this.command = command;
-    this.regionId = regionId;
-    this.progress = work.progressIn(lane);
-    this.timesChosen = work.timesChosen;
-    this.roundTrips = work.roundTrips;
-    this.#lane = lane;
-  }
-
-  onWorkStarted(): void {
-    const { work } = this.request.operation;
-    this.#lane.queue.promote(this, work.progressIn(this.#lane), work.timesChosen);
-  }
 }
 
 export class Lane implements Outlet<WaitingRequest> {
@@ -316,6 +224,10 @@ export class Lane implements Outlet<WaitingRequest> {
     return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
   }
 
+  get #pending(): number {
+    return this.estimator.inFlight + this.queue.length + this.#deps.waitingBefore(this);
+  }
+
   #startBacklog(): void {
     const { window, queue } = this;
     const { clock } = this.#deps;
@@ -330,14 +242,10 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   #countExcess(now: number): void {
-    const { estimator, queue } = this;
+    const { queue } = this;
     const rejections = queue.totalRejections + this.#deps.rejectionsBefore(this);
     if (queue.length === 0 && !queue.hasRejected(now)) this.#excess.restart(rejections, now);
-    this.#excess.onWait(
-      estimator.inFlight + queue.length + 1 + this.#deps.waitingBefore(this),
-      rejections,
-      now,
-    );
+    this.#excess.onWait(this.#pending + 1, rejections, now);
   }
 
   #attemptOf({ command, priority, operation, attemptTimeoutMs, regionId }: AdmissionRequest): Attempt {
@@ -388,7 +296,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (permit.flow.isStraggler(permit)) return;
     if (estimator.onServed(permit, window.budget.ms, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
-      const pending = estimator.inFlight + queue.length + this.#deps.waitingBefore(this);
+      const pending = this.#pending;
       const hasRejected = queue.hasRejected(now);
       const isShedding = this.isShedding || hasRejected;
       const { weightedRoundTrips: roundTrips } = this.#transactions;
@@ -422,17 +330,6 @@ export class Lane implements Outlet<WaitingRequest> {
     window.onTimeout(permit, now);
     return respondedAt < sentAt && now - sentAt >= window.budget.ms / 2 && !canWaitForLock(command);
   }
-}
-
-/** The deadline of a call, or that of its transaction. */
-function earlierDeadline({ deadline, existingWork: work }: Operation): Pick<Deadline, "at" | "startedAt"> {
-  return work?.deadline !== undefined && work.deadline.at <= deadline.at ? work.deadline : deadline;
-}
-
-function queueRankOf({ command, command: { cost }, operation, priority }: AdmissionRequest): number {
-  if (command === KvTxnHeartBeat) return RANKS.heartbeat;
-  const endsLocks = cost.endsLocks || (cost.writesData && operation.existingWork?.hasLocks === true);
-  return endsLocks ? RANKS.endsLocks : rankOf(priority);
 }
 
 function canWaitForLock({ quirks }: Descriptor<unknown, unknown>): boolean {

@@ -2,19 +2,14 @@
 // How much time a request must have left to be worth sending. See `docs/contributing/admission.md`.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import type { Descriptor } from "../commands/descriptor.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
+import type { WaitingRequest } from "./lane_request.ts";
 import type { AdmissionQueue } from "./queue.ts";
-import type { Attempt } from "./silence.ts";
 import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 import type { Window } from "./window.ts";
-
-interface WaitingRequest extends Waiter, Attempt {
-  readonly request: { readonly command: Descriptor<unknown, unknown>; readonly operation: Operation };
-}
 
 export class Lateness {
   readonly #estimator: Estimator;

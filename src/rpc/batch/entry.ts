@@ -6,7 +6,7 @@ import type { HeapEntry } from "../../async/time/deadline_heap.ts";
 import { afterPendingIo } from "../../async/time/pending_io.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
-import type { Permit } from "../admission/lane.ts";
+import type { Permit } from "../admission/lane_request.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestTrace } from "../attempt_record.ts";
 import type { BatchItem } from "./wire.ts";

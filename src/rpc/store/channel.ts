@@ -3,7 +3,7 @@
 import { Deadline } from "../../async/time/deadline.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { kindOf, TikvError } from "../../errors.ts";
-import type { Permit } from "../admission/lane.ts";
+import type { Permit } from "../admission/lane_request.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
   type AmbiguousClose,

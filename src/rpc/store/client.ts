@@ -12,7 +12,7 @@ import type { DialTimes } from "../../observe/dial_times.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
 import type { Admission } from "../admission/admission.ts";
-import type { Permit } from "../admission/lane.ts";
+import type { Permit } from "../admission/lane_request.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
