@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { abortReasons } from "../../../helpers/error_kind.ts";
-import { CommitFixture, failureOf } from "../../../helpers/commit_fixture.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_fixture.ts";
 
 type Commit = NonNullable<BeginOptions["commit"]>;
 
@@ -206,7 +206,8 @@ for (const commit of ["2pc", "async"] as const) {
     const txn = await fixture.beginWithWrites(["a", "x"], { commit });
     assert.equal(await failureOf(fixture.run(txn.commit({ signal: controller.signal }))), reason);
     await fixture.settle();
-    assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback", "BatchRollback"]);
+    assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
+    assert.deepEqual(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys)), [["a"]]);
     assert.equal(txn.state, "rolled-back");
     assert.deepEqual(await fixture.locked(), []);
     assert.deepEqual(await fixture.read("a", "x"), [undefined, undefined]);

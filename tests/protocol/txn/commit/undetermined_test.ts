@@ -309,7 +309,8 @@ test("[TXN-096] async commit is a definite failure if one batch was never sent",
   fixture.fault("KvPrewrite", fault.undeterminedResult());
   await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
   await fixture.settle();
-  assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback", "BatchRollback"]);
+  assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
+  assert.deepEqual(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys)), [["a"]]);
   assert.deepEqual([txn.state, await fixture.locked()], ["rolled-back", []]);
 });
 
