@@ -448,6 +448,11 @@ export class PessimisticLocks implements LockListener {
         await sendLocks(call, targets, child);
       } catch (error) {
         operation.join(child);
+        if (child.pastUndeterminedReason !== undefined) {
+          // A region error can follow a Raft proposal that still takes effect.
+          call.conclusive = undefined;
+          this.#abandonedRequests().mayHaveNewerLocks = true;
+        }
         await this.#backOffOrThrow(call, error, operation);
         continue;
       }
@@ -467,8 +472,13 @@ export class PessimisticLocks implements LockListener {
     const reused: LockedKey[] = [];
     const otherTargets = targets.filter((target) => {
       const reusedLock = this.#statementLocks?.reuse(target, options, this.#now());
-      if (reusedLock !== undefined) reused.push(reusedLock);
-      return reusedLock === undefined;
+      if (reusedLock === undefined) return true;
+      reused.push(reusedLock);
+      // A failed call may have stopped the heartbeat.
+      if (equalBytes(target.key, this.#primary as Uint8Array)) {
+        this.#heartbeat.start(target.key, { ttlMs: this.#txn.lockTtlMs });
+      }
+      return false;
     });
     if (reused.length > 0) {
       this.#txn.session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.length });
@@ -582,7 +592,7 @@ export class PessimisticLocks implements LockListener {
 
   /**
    * Starts a pessimistic rollback. An in-flight request may lock a key afterwards, so undetermined keys are
-   * rolled back again when the transaction ends.
+   * rolled back again when the transaction ends, unless this rollback is known to be enough.
    */
   #startRollback(keys: readonly Uint8Array[]): Promise<void> {
     for (const key of keys) {

@@ -83,6 +83,8 @@ export type TxnEndState = "committed" | "undone";
  */
 export class AbandonedLockRequests {
   readonly rollbacks: PendingRollbacks;
+  /** Whether a request had no conclusive response. Its fair lock can be too new for the rollback of its call. */
+  mayHaveNewerLocks = false;
   /** The background tasks that await a response, by key. */
   readonly #pending = new KeyMap<Promise<void>>();
   readonly #txn: TxnContext;
@@ -150,7 +152,7 @@ export class AbandonedLockRequests {
   endInBackground(outcome: TxnEndState, keys: readonly Uint8Array[]): void {
     this.#txnOutcome = outcome;
     // A failed call is already releasing its keys, and only an abandoned request could lock them again.
-    if (this.#pending.size === 0 && !this.hasLost) {
+    if (this.#pending.size === 0 && !this.hasLost && !this.mayHaveNewerLocks) {
       keys = keys.filter((key) => !this.rollbacks.isRunning(key));
     }
     if (keys.length === 0 && (outcome === "committed" || !this.hasLost)) return;
