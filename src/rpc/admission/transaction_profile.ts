@@ -17,6 +17,8 @@ export class TransactionProfile {
   #updatedAt = 0;
   /** When a transaction last needed that many round trips. */
   #confirmedAt = 0;
+  /** How many round trips of a transaction have begun in another lane and included this one, and the latest of them. */
+  readonly #joined = new WeakMap<Work, { readonly count: number; readonly latest: number }>();
 
   /** How many times the lane's latency their requests take together. */
   get weightedRoundTrips(): number {
@@ -49,9 +51,9 @@ export class TransactionProfile {
     const age = Math.min(1, (now - this.#updatedAt) / timeoutMs);
     this.#updatedAt = now;
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
-    if (idleSince !== undefined) work.roundTrips++;
-    this.countRoundTrip(work.roundTrips === 1);
-    const excess = work.roundTrips - this.roundTrips;
+    const roundTrips = idleSince === undefined ? this.#countJoined(work) : ++work.roundTrips;
+    this.countRoundTrip(roundTrips === 1);
+    const excess = roundTrips - this.roundTrips;
     if (excess >= 0) this.#confirmedAt = now;
     // The first requests of transactions that run in step do not show that they have become shorter.
     const fallGain = now - this.#confirmedAt < timeoutMs ? SLOW_GAIN : Math.max(SLOW_GAIN, age);
@@ -70,6 +72,14 @@ export class TransactionProfile {
       timeoutMs,
       Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.weightedRoundTrips,
     );
+  }
+
+  /** The other round trips do not count, because their stores may be much faster. */
+  #countJoined(work: Work): number {
+    const joined = this.#joined.get(work);
+    const count = (joined?.count ?? 0) + Number(joined?.latest !== work.roundTrips);
+    this.#joined.set(work, { count, latest: work.roundTrips });
+    return count;
   }
 }
 

@@ -147,8 +147,29 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
       ]);
       // The job's first burst is sent before the stores have been measured.
       const failed = urgent.slice(20).filter(({ outcome }) => outcome !== "ok");
-      assert.equal(failed.length, 0, JSON.stringify(countOutcomes(failed)));
+      // One call fails beside the pessimistic job; see "Calls that span an overloaded store" in the manual.
+      assert.ok(failed.length <= (mode === "pessimistic" ? 1 : 0), JSON.stringify(countOutcomes(failed)));
       assert.ok(goodput(job, 10, 20) > 20);
     });
   });
+}
+
+for (const callers of [50, 56]) {
+  test(
+    `${callers} callers that need most of their timeout at one of their stores all succeed`,
+    SLOW,
+    async () => {
+      await withVirtualCluster(async (fixture) => {
+        await spreadOverStores(fixture, [150, 100, 200]);
+        let calls = 0;
+        await Promise.all(Array.from({ length: callers }, async () => {
+          while (calls < 500) {
+            await writeAll(fixture.client, calls++, { mode: "pessimistic", timeoutMs: 2_000 });
+          }
+        }));
+        const keys = await fixture.client.transaction((txn) => txn.scanKeys({}).toArray());
+        assert.equal(keys.length, 3 * 500);
+      });
+    },
+  );
 }
