@@ -272,8 +272,9 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "performance only: the same body is encoded again",
     file: "src/region/request.ts",
-    code: "const body = request.encoded ??= encodeBody(request);",
-    change: "request.encoded ??= encodeBody(request) → request.encoded = encodeBody(request)",
+    code: "return request.encoded ??= command.quirks.encodeInChunks?.(body) ?? command.encode(body);",
+    change: "request.encoded ??= command.quirks.encod … ) ?? command.encode(body) → " +
+      "request.encoded = command.quirks.encodeI … ) ?? command.encode(body)",
   },
   {
     why: "only shifts when latches are recycled",
