@@ -9,6 +9,9 @@
 // Class instances, spread copies and `nonPretenuredArray()` are exempt. Use them where a per-call object
 // outlives an `await` and refers to results, or is part of a transaction: Deno's young generation starts so small
 // that everything in the first concurrent transactions survives.
+//
+// A function literal that is assigned to a property, as in `a.b = () => c`, is always pretenured. An argument is not.
+//
 // `--v8-flags=--no-allocation-site-pretenuring` in Deno shows how much a workload is affected.
 
 import { IS_ALLOCATION_CHEAP } from "./concat.ts";

@@ -178,6 +178,11 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   return sendAfterWait(options, { ...args }, { lane, request: { ...admissionRequest } });
 }
 
+/** V8 would pretenure a function literal that is assigned to the property directly; see `bytes/pretenure.ts`. */
+export function setTimedFields<I, O>(request: RegionRequest<I, O>, timedFields: () => Partial<I>): void {
+  request.timedFields = timedFields;
+}
+
 /** Updates a request that has waited in the client, whose lock could otherwise be expired when it is written. */
 export function refreshBody<I, O>(request: RegionRequest<I, O>): void {
   if (request.timedFields === undefined) return;

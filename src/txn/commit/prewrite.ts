@@ -18,6 +18,7 @@ import {
   type ShardSource,
 } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
+import { setTimedFields } from "../../region/request.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import type {
   ForUpdateTsConstraintBody,
@@ -360,10 +361,10 @@ function sendPrewrite(
   const { isRetry } = batch;
   const options = context === undefined && !isRetry ? undefined : { ...NO_PRETENURE, context, isRetry };
   const request = sender.request(COMMANDS.KvPrewrite, body, options);
-  request.timedFields = () => {
+  setTimedFields(request, () => {
     state.renewMaxCommitTs();
     return { lockTtl: prewriteTtl(state), maxCommitTs: body.maxCommitTs === 0n ? 0n : state.maxCommitTs };
-  };
+  });
   return sender.send(batch.region, request, operation);
 }
 

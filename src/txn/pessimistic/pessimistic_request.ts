@@ -26,11 +26,11 @@ import {
   splitInHalf,
 } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
-import type { LateResponseHandler } from "../../region/request.ts";
+import { type LateResponseHandler, setTimedFields } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockResponse } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import { type TxnContext } from "../context.ts";
+import type { TxnContext } from "../context.ts";
 import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, toWriteError } from "../locks/write_error.ts";
 import { expandSharedLock, formatOwner, type LockWaitHandle } from "../locks/lock.ts";
@@ -308,7 +308,7 @@ function sendLock(
   batch.storeWaitMs = Number(waitMs);
   const options = { ...NO_PRETENURE, context, isRetry: batch.isRetry, lateHandler: batch };
   const request = sender.request(COMMANDS.KvPessimisticLock, lockBody(batch.call, batch, waitMs), options);
-  request.timedFields = () => ({ lockTtl: managedLockTtl(batch.call.txn) });
+  setTimedFields(request, () => ({ lockTtl: managedLockTtl(batch.call.txn) }));
   return sender.send(batch.region, request, operation);
 }
 

@@ -17,6 +17,7 @@ import {
   type ShardItemsOptions,
   type ShardSource,
 } from "../../plan/shard.ts";
+import { setTimedFields } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf } from "../../rpc/commands/table.ts";
@@ -95,7 +96,7 @@ async function flushBatch(
       const request = sender.request(COMMANDS.KvFlush, flushBody(flush, mutations), {
         context: txn.writeContext,
       });
-      request.timedFields = () => ({ lockTtl: managedLockTtl(txn) });
+      setTimedFields(request, () => ({ lockTtl: managedLockTtl(txn) }));
       const response = await sender.send(region, request, operation);
       if (response === STALE) return mutations;
       const { errors } = response;
