@@ -261,14 +261,18 @@ export class PessimisticLocks implements LockListener {
 
   /**
    * Sends PessimisticRollback for all locks, including undetermined ones, and stops the heartbeat
-   * permanently.
+   * permanently. Unless a caller awaits it, keys with a pending lock request may be released later.
    */
-  async rollBack(operation: Operation): Promise<void> {
+  async rollBack(
+    operation: Operation,
+    { isAwaited = true }: { readonly isAwaited?: boolean } = {},
+  ): Promise<void> {
     this.#heartbeat.close();
     (await this.#mutex().acquire(operation.deadline, MUTEX_WAIT_ACTION)).release();
-    const keys = this.#takeAll();
+    const cleanup = this.#abandonedRequests();
+    const keys = isAwaited ? this.#takeAll() : cleanup.postponed.postpone(this.#takeAll());
     try {
-      await this.#abandonedRequests().end("undone", keys, operation);
+      await cleanup.end("undone", keys, operation);
     } catch (error) {
       // Keep the keys, so that the caller can retry.
       for (const key of keys) this.#undetermined.add(key);
@@ -293,6 +297,7 @@ export class PessimisticLocks implements LockListener {
   }
 
   onLocked({ options, primary }: LockCall, { target, exists, forUpdateTs, conflictTs }: LockedKey): void {
+    this.#cleanup?.postponed.onLocked(target.key);
     if (conflictTs > 0n) {
       this.#raiseForUpdateTs(forUpdateTs);
       this.#isContended = true;
@@ -599,7 +604,9 @@ export class PessimisticLocks implements LockListener {
       this.#statementLocks?.drop(key);
       this.#preLocks?.delete(key);
     }
-    return this.#abandonedRequests().rollbacks.start({ keys, forUpdateTs: this.#forUpdateTs });
+    const { rollbacks, postponed } = this.#abandonedRequests();
+    const forUpdateTs = this.#forUpdateTs;
+    return rollbacks.start({ keys: postponed.postpone(keys, forUpdateTs), forUpdateTs });
   }
 
   #takeAll(): Uint8Array[] {

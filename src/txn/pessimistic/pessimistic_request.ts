@@ -101,6 +101,8 @@ export interface LockedKey {
 export interface AbandonedRequest {
   readonly keys: readonly Uint8Array[];
   readonly forUpdateTs: bigint;
+  /** How long the store may wait for the lock. It is negative for a request that does not wait. */
+  readonly storeWaitMs: number;
 }
 
 /** Follows a lock call while its requests are in flight. */
@@ -175,7 +177,7 @@ class LockBatch implements LateResponseHandler {
     const { listener, forUpdateTs } = this.call;
     this.call.conclusive = undefined;
     listener.onAbandon(
-      { keys: this.targets.map(keyOf), forUpdateTs },
+      { keys: this.targets.map(keyOf), forUpdateTs, storeWaitMs: this.storeWaitMs },
       response as Promise<PessimisticLockResponse>,
     );
   }

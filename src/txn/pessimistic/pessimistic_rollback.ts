@@ -15,6 +15,7 @@ import { sendKeys } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { toWriteError } from "../locks/write_error.ts";
 import { type AbandonedRequest, lockedAt } from "./pessimistic_request.ts";
+import { PostponedRollbacks } from "./postponed_rollbacks.ts";
 
 export interface PessimisticRollback {
   readonly keys: readonly Uint8Array[];
@@ -83,6 +84,7 @@ export type TxnEndState = "committed" | "undone";
  */
 export class AbandonedLockRequests {
   readonly rollbacks: PendingRollbacks;
+  readonly postponed: PostponedRollbacks;
   /** Whether a request had no conclusive response. Its fair lock can be too new for the rollback of its call. */
   mayHaveNewerLocks = false;
   /** The background tasks that await a response, by key. */
@@ -96,6 +98,12 @@ export class AbandonedLockRequests {
 
   constructor(deps: AbandonedLockDependencies) {
     this.rollbacks = new PendingRollbacks(deps.txn);
+    this.postponed = new PostponedRollbacks({
+      txn: deps.txn,
+      startTask: (work) =>
+        void startInBackground(deps.txn, { kind: "release", budgetMs: CLEANUP_TIMEOUT_MS }, work),
+      release: (keys, forUpdateTs, operation) => this.#release({ keys, forUpdateTs }, operation),
+    });
     this.#txn = deps.txn;
     this.#deps = deps;
   }
@@ -117,6 +125,7 @@ export class AbandonedLockRequests {
       await this.#awaitResponse(request, response, operation);
     });
     if (!isStarted) return this.#markResponseLost(keys);
+    this.postponed.onAbandon(request, response);
     for (const key of keys) this.#pending.set(key, done);
     void done.then(() => {
       for (const key of keys) if (this.#pending.get(key) === done) this.#pending.delete(key);
@@ -155,6 +164,7 @@ export class AbandonedLockRequests {
     if (this.#pending.size === 0 && !this.hasLost && !this.mayHaveNewerLocks) {
       keys = keys.filter((key) => !this.rollbacks.isRunning(key));
     }
+    keys = this.postponed.postpone(keys);
     if (keys.length === 0 && (outcome === "committed" || !this.hasLost)) return;
     void startInBackground(
       this.#txn,
@@ -211,9 +221,12 @@ export class AbandonedLockRequests {
       if (this.#txnOutcome === "undone") await this.#fenceLostRequests(operation);
       return;
     }
-    if (ts === undefined) return;
-    if (this.#txnOutcome === undefined) await this.#rollBackUnused({ keys, forUpdateTs: ts }, operation);
-    else await pessimisticRollback(this.#txn, { keys }, operation);
+    if (ts !== undefined) await this.#release({ keys, forUpdateTs: ts }, operation);
+  }
+
+  async #release(rollback: Required<PessimisticRollback>, operation: Operation): Promise<void> {
+    if (this.#txnOutcome === undefined) await this.#rollBackUnused(rollback, operation);
+    else await pessimisticRollback(this.#txn, { keys: rollback.keys }, operation);
   }
 
   /**

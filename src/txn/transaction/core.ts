@@ -330,7 +330,7 @@ export class TransactionCore implements CommitContext {
     if (this.#needsCleanup()) {
       startInBackground(this.txn, { kind: "release", budgetMs: ROLLBACK_TIMEOUT_MS }, async (operation) => {
         await this.#calls.settled();
-        await this.locks.rollBack(operation);
+        await this.locks.rollBack(operation, { isAwaited: false });
       });
     }
     this.#transition(states.rolledBack(reason));

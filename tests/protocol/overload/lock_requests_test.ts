@@ -36,8 +36,7 @@ for (let seed = 1; seed <= 6; seed++) {
       await sleep(frozenMs);
       cluster.network.setLink(address, "up");
       const seconds = recoverySeconds(await load, 3 + frozenMs / 1_000);
-      // Seeds 1 to 4 need more than three seconds; see "Where it falls short" in the manual.
-      assert.ok(seconds <= (seed <= 4 ? 4.5 : 3), `${seconds} s`);
+      assert.ok(seconds <= 3, `${seconds} s`);
     }, STORE);
   });
 }
