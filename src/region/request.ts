@@ -66,8 +66,8 @@ export interface LateResponseHandler {
   /** How long a healthy store may hold the request, such as for a lock. */
   readonly storeWaitMs: number;
   /**
-   * Called for each abandoned attempt with a promise of its undecoded response. The promise rejects if no
-   * response arrives.
+   * Called for each abandoned attempt with a promise of its response, with decoded keys. The promise rejects
+   * if no response arrives.
    */
   readonly onResponse: (response: Promise<unknown>) => void;
 }
@@ -113,7 +113,13 @@ export interface SenderOptions {
   >;
   readonly stores: Pick<
     StoreCache,
-    "onSendFailure" | "hasMoved" | "markNeedsCheck" | "invalidate" | "isSlow" | "markSlow" | "recordRead"
+    | "onSendFailure"
+    | "hasMoved"
+    | "markNeedsCheck"
+    | "invalidate"
+    | "isSlow"
+    | "markSlow"
+    | "recordRead"
   >;
   readonly loader: Pick<RegionLoader, "build" | "byRanges">;
   readonly api: ApiCodec;
@@ -311,6 +317,8 @@ function send<I, O>(
     deadline: attemptDeadline,
     action: `call ${command.name} at ${address}`,
     lateHandler,
+    api: options.api,
+    command,
     permit,
     // The handler's spans need the caller's async context, which a shared timer lacks.
     timers: operation.tracing === undefined ? options.timers : undefined,
@@ -325,10 +333,12 @@ function encodeBody<I, O>(request: RegionRequest<I, O>): EncodedMessage {
 /** Waits for the response until the deadline. On failure, passes the pending response to `lateHandler`. */
 function raceDeadline<O>(
   response: Promise<O>,
-  { deadline, action, lateHandler, permit, timers }: {
+  { deadline, action, lateHandler, api, command, permit, timers }: {
     readonly deadline: Deadline;
     readonly action: string;
     readonly lateHandler: LateResponseHandler;
+    readonly api: ApiCodec;
+    readonly command: Descriptor<unknown, O>;
     readonly permit: Permit | undefined;
     readonly timers: Timers | undefined;
   },
@@ -342,7 +352,10 @@ function raceDeadline<O>(
       if (permit !== undefined && deadline.clock.now() - permit.sentAt > lateHandler.storeWaitMs) {
         permit.settle(true, reason);
       }
-      lateHandler.onResponse(response);
+      const decoded = response.then((late) => api.decodeResponse(command, late));
+      // The handler need not await it.
+      decoded.catch(() => {});
+      lateHandler.onResponse(decoded);
       reject(reason);
     };
     const stop = deadline.onExpired(action, abandon, timers);

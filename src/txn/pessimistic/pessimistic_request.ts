@@ -427,10 +427,7 @@ async function handleKeyErrors(
     if (error.locked === undefined) throw toWriteError(error, { txn, method: "KvPessimisticLock" });
     locks.push(...expandSharedLock(error.locked));
   }
-  // A recently updated lock has a live owner, so CheckTxnStatus is skipped.
-  const staleLocks = locks.filter(({ durationToLastUpdateMs: ms }) =>
-    ms === 0n || ms >= SKIP_RESOLVE_THRESHOLD_MS
-  );
+  const staleLocks = locks.filter(mayBeStale);
   // TiKV reports one lock per request, after waiting 1 s. A second lock of the same owner suggests many
   // orphans, so resolve the whole region.
   const resolvesRegion = staleLocks.some(({ lockVersion }) => blockers.startTs.has(lockVersion));
@@ -459,6 +456,11 @@ async function handleKeyErrors(
       maxMs: ACTIVE_LOCK_BACKOFF_MS,
     });
   }
+}
+
+/** A recently updated lock has a live owner, so it needs no CheckTxnStatus. */
+export function mayBeStale({ durationToLastUpdateMs: ms }: LockInfo): boolean {
+  return ms === 0n || ms >= SKIP_RESOLVE_THRESHOLD_MS;
 }
 
 /** Returns the request's `wait_timeout`; negative for no-wait. */

@@ -14,6 +14,7 @@ import type { TxnContext } from "../context.ts";
 import { sendKeys } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_rpcs.ts";
 import { toWriteError } from "../locks/write_error.ts";
+import { resolveBlockers } from "./late_blockers.ts";
 import { type AbandonedRequest, lockedAt } from "./pessimistic_request.ts";
 import { PostponedRollbacks } from "./postponed_rollbacks.ts";
 
@@ -115,8 +116,6 @@ export class AbandonedLockRequests {
 
   /** Awaits the response of an abandoned request in the background. */
   track(request: AbandonedRequest, response: Promise<PessimisticLockResponse>): void {
-    // Avoid an unhandled rejection if the task is skipped.
-    response.catch(() => {});
     let isStarted = false;
     const { keys } = request;
     const budgetMs = MANAGED_LOCK_TTL_MS + CLEANUP_TIMEOUT_MS;
@@ -215,6 +214,7 @@ export class AbandonedLockRequests {
       // A region error can also follow a Raft proposal, so the lock may exist.
       if (response.regionError !== undefined) throw response.regionError;
       ts = lockedAt(response, forUpdateTs);
+      resolveBlockers(this.#txn, response);
     } catch (error) {
       if (error instanceof RpcError && !error.isMaybeExecuted) return;
       this.#markResponseLost(keys);
