@@ -246,9 +246,9 @@ function createStoreLayers(
     settings,
     observe,
     // A store has failed or moved, so clear the shared metadata that new clients would start with.
-    probe: (address, probeDeadline) => {
+    probe: (address, probeDeadline, timeoutMs) => {
       transport.metadataCache?.clear();
-      return client.probe(address, probeDeadline);
+      return client.probe(address, probeDeadline, timeoutMs);
     },
     closeAddress: (address) => {
       transport.metadataCache?.clear();

@@ -215,9 +215,9 @@ export class RegionCall<I, O> {
   // Returns the response with decoded keys, or undefined after a send error or region error.
   #accept(target: ReplicaTarget, outcome: AttemptOutcome<O>): { readonly value: O } | undefined {
     const { region, request, operation } = this.#args;
-    if ("error" in outcome || regionErrorOf(outcome.response, request.command) !== undefined) {
-      return undefined;
-    }
+    if ("error" in outcome) return undefined;
+    (target.proxy ?? target.replica).peer.store.unresponsive.end(request.sentAt);
+    if (regionErrorOf(outcome.response, request.command) !== undefined) return undefined;
     if (target.proxy !== undefined) region.proxyIndex = target.proxy.index;
     // The request had no replica read flag and succeeded, so this replica must be the leader.
     if (target.state === "probe" || target.state === "suspect") {
@@ -276,7 +276,8 @@ export class RegionCall<I, O> {
     const { deadline } = operation;
     const isResponseLost = command.isWrite && (deadline.isAbortReason(error) || isMaybeExecuted(error));
     if (isResponseLost) operation.markUndetermined("in-flight");
-    // After an abort or an expired deadline, neither retry nor probe the store.
+    const isTimeout = TikvError.is(error) && error.kind === "timeout";
+    if (isTimeout || deadline.isAbortReason(error)) this.#onNoResponse(target);
     if (deadline.isAborted) throw deadline.signal?.reason;
     if (isResponseLost && !command.isIdempotent) {
       throw new UndeterminedError(`Outcome of ${command.name} is undetermined: the response was lost`, {
@@ -293,7 +294,6 @@ export class RegionCall<I, O> {
     if (isCancelledByPeer(error) && error.connection !== undefined) {
       this.#options.client.closeAddress(error.connection.address, error.connection.version);
     }
-    const isTimeout = TikvError.is(error) && error.kind === "timeout";
     if (isTimeout && command.mayReadReplica === true) {
       target.replica.isTimedOut = true;
       this.#emitRetry("deadlineExceeded", target);
@@ -338,13 +338,24 @@ export class RegionCall<I, O> {
     return { reason: "storeNotMatch", next: "relocate", cause, backedOff: false, hasRegions: false };
   }
 
-  async #probe({ replica, proxy }: ReplicaTarget): Promise<void> {
-    const { stores, settings } = this.#options;
-    const { store } = (proxy ?? replica).peer;
-    // With forwarding, an unreachable leader remains the target, so keep its store epoch: otherwise its peers
-    // would become stale.
-    const keepsEpoch = settings.allowForwarding === true && proxy === undefined;
-    await stores.onSendFailure(store, this.#args.operation.deadline, { keepsEpoch });
+  async #probe(target: ReplicaTarget): Promise<void> {
+    const { store } = (target.proxy ?? target.replica).peer;
+    const keepsEpoch = this.#keepsEpoch(target);
+    await this.#options.stores.onSendFailure(store, this.#args.operation.deadline, { keepsEpoch });
+  }
+
+  #onNoResponse(target: ReplicaTarget): void {
+    const { stores, settings: { attemptTimeoutMs: timeoutMs } } = this.#options;
+    const { region, request: { sentAt } } = this.#args;
+    // Without another replica, avoiding the store would only delay its recovery.
+    if (region.peers.length === 1) return;
+    const { store } = (target.proxy ?? target.replica).peer;
+    stores.onNoResponse(store, { sentAt, timeoutMs, keepsEpoch: this.#keepsEpoch(target) });
+  }
+
+  /** With forwarding, an unreachable leader remains the target, so its peers must not become stale. */
+  #keepsEpoch({ proxy }: ReplicaTarget): boolean {
+    return this.#options.settings.allowForwarding === true && proxy === undefined;
   }
 
   async #onRegionError(target: ReplicaTarget, error: RegionError): Promise<RetryDecision> {

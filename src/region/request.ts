@@ -114,6 +114,7 @@ export interface SenderOptions {
   readonly stores: Pick<
     StoreCache,
     | "onSendFailure"
+    | "onNoResponse"
     | "hasMoved"
     | "markNeedsCheck"
     | "invalidate"

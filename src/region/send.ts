@@ -82,10 +82,11 @@ export class RegionSender {
 
   /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */
   accept<I, O>(
-    { region, request: { command }, operation }: RegionCallArgs<I, O>,
+    { region, request: { command, sentAt }, operation }: RegionCallArgs<I, O>,
     response: O,
   ): O | undefined {
     if (regionErrorOf(response, command) !== undefined) return undefined;
+    region.leader.store.unresponsive.end(sentAt);
     if (this.#outages.size > 0) this.#outages.end(region.id);
     // A response to this retry may determine the outcome of an earlier attempt.
     if (operation.isUndetermined) clearUndeterminedOnResponse(command, response, operation);

@@ -11,6 +11,8 @@ import * as compact from "../../../gen/compact.ts";
 import { CircuitBreaker } from "../../async/sync/circuit_breaker.ts";
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
+import { runDetached } from "../../async/context.ts";
+import { UnresponsivePeriod } from "../../rpc/unresponsive_period.ts";
 import { Operation } from "../../async/operation/operation.ts";
 import type { Schema } from "../../config/schema.ts";
 import { TikvError } from "../../errors.ts";
@@ -115,6 +117,7 @@ export class PdConnection {
   readonly regionBreaker: CircuitBreaker | undefined;
   /** The time until which each failed follower is skipped, by address. */
   readonly #skipUntil = new Map<string, number>();
+  readonly #unresponsive = new UnresponsivePeriod();
   #nextFollower = 0;
   /** The timer of the next probe of an unreachable leader. Calls are forwarded while it is set. */
   #probeTimer: Timer | undefined;
@@ -324,6 +327,7 @@ export class PdConnection {
         const attempt = deadline.within(call.attemptTimeoutMs ?? this.options.pdTimeoutMs);
         const response = await request.send(route, attempt);
         reportToBreaker?.("served");
+        if (!route.isFollower) this.#unresponsive.end(sentAt);
         return response;
       } catch (failure) {
         error = failure;
@@ -336,6 +340,7 @@ export class PdConnection {
           isError: error !== undefined,
         });
       }
+      if (deadline.isExpired()) this.#onAbandoned(route, sentAt);
       if (deadline.isAborted) throw deadline.signal?.reason;
       call.attempt.isOpen = false;
       if (call.isWrite === true && mayHaveApplied(error)) operation.markUndetermined("in-flight");
@@ -357,6 +362,15 @@ export class PdConnection {
       }
       await waitBeforeRetry(operation, error);
     }
+  }
+
+  /** Looks for a new leader on behalf of calls that have together waited as long as an attempt would. */
+  #onAbandoned({ leader, isFollower }: PdRoute, sentAt: number): void {
+    if (isFollower || this.members.current.followers.length === 0) return;
+    const now = this.environment.clock.now();
+    if (this.#unresponsive.extend(sentAt, now) < this.options.pdTimeoutMs) return;
+    this.#unresponsive.end(now);
+    runDetached(() => void this.members.refreshInBackground(leader));
   }
 
   /** Refreshes the membership, and returns whether that succeeded. */

@@ -131,6 +131,18 @@ export class Members {
     });
   }
 
+  /** Like `refresh()`, but a failure is only a warning, because calls also refresh the membership on demand. */
+  async refreshInBackground(failedAddress?: string): Promise<void> {
+    const { environment: { clock }, observe } = this.#options;
+    const deadline = Deadline.after(clock, REFRESH_TIMEOUT_MS + ERROR_GRACE_MS, this.#closing.signal);
+    try {
+      await this.refresh(deadline, failedAddress);
+    } catch (cause) {
+      if (this.#closing.aborted) return;
+      observe({ type: "warning", message: "Failed to refresh the PD member list", cause });
+    }
+  }
+
   /** Registers a listener for leader changes. Returns a function that removes it. */
   onLeader(listener: (leader: MemberUrl) => void): () => void {
     this.#listeners.add(listener);
@@ -224,19 +236,8 @@ export class Members {
   }
 
   #schedule(): void {
-    const { clock } = this.#options.environment;
-    this.#timer = clock.timer(REFRESH_INTERVAL_MS, () => {
-      const deadline = Deadline.after(
-        clock,
-        REFRESH_TIMEOUT_MS,
-        this.#closing.signal,
-      );
-      this.refresh(deadline).catch((cause) => {
-        // Only warn: calls refresh the membership on demand.
-        if (!this.#closing.aborted) {
-          this.#options.observe({ type: "warning", message: "Failed to refresh the PD member list", cause });
-        }
-      }).then(() => {
+    this.#timer = this.#options.environment.clock.timer(REFRESH_INTERVAL_MS, () => {
+      this.refreshInBackground().then(() => {
         if (!this.#closing.aborted) this.#schedule();
       });
     }, { background: true });

@@ -256,6 +256,8 @@ export class Tso {
       const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${detail}`);
       this.#source.recordFailure(stream.route, error);
       this.#onStreamError(error);
+      // The waiters may all have left, and the next ones would use the same route.
+      if (!this.#isRecovering) this.#recover(stream.route);
     });
     this.#batches.push({ waiters, timer, sentAt: this.#conn.environment.clock.now() });
     stream.rpc.request(waiters.length, stream.isOneShot);

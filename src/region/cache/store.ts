@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Liveness } from "../../rpc/store/probe.ts";
+import { UnresponsivePeriod } from "../../rpc/unresponsive_period.ts";
 import type { PeerMeta, StoreMeta } from "./meta.ts";
 import type { SlowScores } from "./slow_score.ts";
 
@@ -55,6 +56,7 @@ export class CachedStore {
   /** The TiKV version that PD last reported; empty until the store is resolved. */
   version = "";
   liveness: Liveness = "reachable";
+  readonly unresponsive: UnresponsivePeriod = new UnresponsivePeriod();
   /** Created on first use. */
   scores: SlowScores | undefined;
 

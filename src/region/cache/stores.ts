@@ -23,11 +23,20 @@ export interface StoreCacheOptions {
   };
   readonly observe: Observer;
   /** Checks the liveness of the server at an address. */
-  readonly probe: (address: string, deadline: Deadline) => Promise<Liveness>;
+  readonly probe: (address: string, deadline: Deadline, timeoutMs: number) => Promise<Liveness>;
   /** Requests a store's slow score. */
   readonly loadScore?: ((store: CachedStore, deadline: Deadline) => Promise<number>) | undefined;
   /** Closes the connections to an address that no longer belongs to a store. */
   readonly closeAddress: (address: string) => void;
+}
+
+/** A request that has timed out or was aborted. */
+export interface MissingResponse {
+  readonly sentAt: number;
+  /** The timeout of an attempt. */
+  readonly timeoutMs: number;
+  /** See {@linkcode StoreCache.onSendFailure}. */
+  readonly keepsEpoch: boolean;
 }
 
 /** The store list, shared between clients. Unset until one of them loads it. */
@@ -46,6 +55,8 @@ export class StoreCache {
   readonly #listFlights = new SingleFlight<"stores", void>();
   readonly #probeFlights = new SingleFlight<CachedStore, Liveness>();
   readonly #healthChecks = new Map<CachedStore, () => void>();
+  /** The stores that `onNoResponse()` is probing. */
+  readonly #suspects = new Set<CachedStore>();
   readonly #background: Background;
   #refreshTimer: Timer | undefined;
   #shared: SharedStores | undefined;
@@ -171,6 +182,26 @@ export class StoreCache {
     return store.liveness;
   }
 
+  /**
+   * Probes a store in the background once it has stopped responding, because its callers may have no time left for
+   * that. The probe waits as long as an attempt would, so that short timeouts do not make a slow store unreachable.
+   */
+  onNoResponse(store: CachedStore, { sentAt, timeoutMs, keepsEpoch }: MissingResponse): void {
+    const { storeLivenessTimeoutMs } = this.#options.settings;
+    const { unresponsive, address } = store;
+    if (storeLivenessTimeoutMs === 0 || store.liveness !== "reachable" || this.#suspects.has(store)) return;
+    if (unresponsive.extend(sentAt, this.#now()) < storeLivenessTimeoutMs) return;
+    this.#suspects.add(store);
+    const check = async (signal: AbortSignal): Promise<void> => {
+      const liveness = await this.#probe(store, signal, Math.max(timeoutMs, storeLivenessTimeoutMs));
+      this.#suspects.delete(store);
+      const isCurrent = unresponsive.isOngoing && store.hasAddress && store.address === address;
+      unresponsive.end(this.#now());
+      if (isCurrent && liveness !== "reachable") this.#markUnreachable(store, liveness, keepsEpoch);
+    };
+    runDetached(() => this.#background.start(`check the liveness of store ${store.id}`, check));
+  }
+
   /** Increments a store's epoch without a probe, so that its regions are reloaded. */
   invalidate(store: CachedStore): void {
     store.epoch++;
@@ -286,15 +317,19 @@ export class StoreCache {
     return store;
   }
 
-  async #probe(store: CachedStore, signal: AbortSignal): Promise<Liveness> {
-    const { environment, settings, probe } = this.#options;
+  async #probe(
+    store: CachedStore,
+    signal: AbortSignal,
+    timeoutMs: number = this.#options.settings.storeLivenessTimeoutMs,
+  ): Promise<Liveness> {
+    const { environment, probe } = this.#options;
     if (!store.hasAddress) return "unknown";
-    if (settings.storeLivenessTimeoutMs === 0) return "unreachable";
-    const deadline = Deadline.after(environment.clock, settings.storeLivenessTimeoutMs, signal);
+    if (timeoutMs === 0) return "unreachable";
+    const deadline = Deadline.after(environment.clock, timeoutMs, signal);
     const { id: storeId, address } = store;
     let isReachable = false;
     try {
-      const liveness = await probe(address, deadline);
+      const liveness = await probe(address, deadline, timeoutMs);
       isReachable = liveness === "reachable";
       return liveness;
     } catch (error) {
@@ -309,6 +344,7 @@ export class StoreCache {
 
   #markUnreachable(store: CachedStore, liveness: Liveness, keepsEpoch: boolean): void {
     store.liveness = liveness;
+    store.unresponsive.end(this.#now());
     this.markSlow(store);
     this.#options.observe({
       type: "store",

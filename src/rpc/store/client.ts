@@ -168,17 +168,19 @@ export class StoreClient {
     return this.#callOnce(store, command, request, options);
   }
 
-  /** Checks a store's liveness. Concurrent calls share one request. */
-  async probe(address: string, deadline: Deadline): Promise<Liveness> {
+  /** Checks a store's liveness. Concurrent calls with the same timeout share one request. */
+  async probe(
+    address: string,
+    deadline: Deadline,
+    timeoutMs: number = this.#settings.storeLivenessTimeoutMs,
+  ): Promise<Liveness> {
     if (this.#isClosed) throw closedError();
-    const { storeLivenessTimeoutMs } = this.#settings;
     const task = {
       deadline,
       action: `probe ${address}`,
-      run: (signal: AbortSignal) =>
-        probeStore(this.#deps, { address, signal, timeoutMs: storeLivenessTimeoutMs }),
+      run: (signal: AbortSignal) => probeStore(this.#deps, { address, signal, timeoutMs }),
     };
-    return await this.#probes.run(address, task);
+    return await this.#probes.run(`${address} ${timeoutMs}`, task);
   }
 
   /** Closes the connections to an address, or only those up to `version`. */
