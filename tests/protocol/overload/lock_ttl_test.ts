@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TransactionOptions } from "../../../mod.ts";
 import { physicalMsOf } from "../../../src/types.ts";
-import { congest } from "../../helpers/offered_load.ts";
+import { congest, offerLoad } from "../../helpers/offered_load.ts";
 import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -87,3 +87,27 @@ for (const { method, ttlMs, options } of LOCKS) {
     );
   });
 }
+
+test("a prewrite that has waited for its resource group does not fall back from 1pc", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    await fixture.client.pd.resourceGroups.add("slow", { unitsPerSecond: 10 });
+    const paths = new Set<string>();
+    let longestWaitMs = 0;
+    const client = await fixture.open({
+      timeoutMs: 120_000,
+      resourceControl: true,
+      observe(event): void {
+        if (event.type === "commit") paths.add(event.path);
+        if (event.type === "units") longestWaitMs = Math.max(longestWaitMs, event.waitMs);
+      },
+    });
+    const write = (index: number) =>
+      client.transaction((txn) => txn.put(`${index}`, "value"), { resourceGroup: "slow" });
+    await Promise.all([
+      offerLoad(fixture, [[15, 15]], write),
+      offerLoad(fixture, [[2, 40]], () => fixture.client.transaction((txn) => txn.get("other"))),
+    ]);
+    assert.ok(longestWaitMs > 3_000, `waited for ${longestWaitMs} ms`);
+    assert.deepEqual([...paths], ["1pc"]);
+  }, { stores: 1 });
+});
