@@ -20,6 +20,8 @@ export class Deadline {
   readonly token: AbortSignal | undefined;
   /** The start time of the operation, for error messages. */
   readonly startedAt: number;
+  /** A system timer can fire a millisecond or two before the clock reaches its time. */
+  #hasTimerFired = false;
 
   constructor(clock: Clock, at: number, signal?: AbortSignal, startedAt: number = clock.now()) {
     this.clock = clock;
@@ -77,7 +79,7 @@ export class Deadline {
   }
 
   isExpired(): boolean {
-    return this.isAborted || this.clock.now() >= this.at;
+    return this.isAborted || this.#hasTimerFired || this.clock.now() >= this.at;
   }
 
   /** @deprecated Use `isExpired()`. */
@@ -88,7 +90,7 @@ export class Deadline {
   /** Throws the signal's reason if it is aborted, or a {@linkcode TimeoutError} if the deadline has passed. */
   throwIfExpired(action: string): void {
     if (this.token?.aborted) throw this.token.reason;
-    if (this.clock.now() >= this.at) throw this.timeoutError(action);
+    if (this.#hasTimerFired || this.clock.now() >= this.at) throw this.timeoutError(action);
   }
 
   /** @deprecated Use `throwIfExpired()`. */
@@ -140,13 +142,16 @@ export class Deadline {
       return noop;
     }
     const remainingMs = this.at - this.clock.now();
-    if (remainingMs <= 0) {
+    if (remainingMs <= 0 || this.#hasTimerFired) {
       callback(this.timeoutError(action));
       return noop;
     }
     const listener = new ExpiryListener(signal, callback);
     if (remainingMs !== Infinity) {
-      listener.timer = timers.timer(remainingMs, () => listener.notify(this.timeoutError(action)));
+      listener.timer = timers.timer(remainingMs, () => {
+        this.#hasTimerFired = true;
+        listener.notify(this.timeoutError(action));
+      });
     }
     return () => listener.stop();
   }

@@ -82,3 +82,15 @@ test("an infinite deadline sets no timer", async () => {
   ]);
   await promise;
 });
+
+test("a deadline has expired once its timer has fired, even if that was early", async () => {
+  const clock = new ManualClock();
+  const deadline = Deadline.after(clock, 100);
+  const states: boolean[] = [];
+  deadline.onExpired("wait", () => states.push(deadline.isExpired()), {
+    timer: (ms, callback) => clock.timer(ms - 1, callback),
+  });
+  await clock.advance(99);
+  assert.deepEqual(states, [true]);
+  assert.throws(() => deadline.throwIfExpired("wait"), /Timed out/);
+});
