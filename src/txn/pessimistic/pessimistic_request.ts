@@ -519,4 +519,4 @@ const SKIP_RESOLVE_THRESHOLD_MS = 300n;
 const ACTIVE_LOCK_BACKOFF_MS = 50;
 
 /** TiKV caps each wait at `wait-for-lock-timeout`, 1 s by default; the request is then retried. */
-const MAX_STORE_WAIT_MS = 1_000;
+export const MAX_STORE_WAIT_MS = 1_000;
