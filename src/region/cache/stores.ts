@@ -55,7 +55,7 @@ export class StoreCache {
   readonly #listFlights = new SingleFlight<"stores", void>();
   readonly #probeFlights = new SingleFlight<CachedStore, Liveness>();
   readonly #healthChecks = new Map<CachedStore, () => void>();
-  /** The stores that `onNoResponse()` is probing. */
+  /** The stores that `onNoResponse()` is checking. */
   readonly #suspects = new Set<CachedStore>();
   readonly #background: Background;
   #refreshTimer: Timer | undefined;
@@ -182,22 +182,16 @@ export class StoreCache {
     return store.liveness;
   }
 
-  /**
-   * Probes a store in the background once it has stopped responding, because its callers may have no time left for
-   * that. The probe waits as long as an attempt would, so that short timeouts do not make a slow store unreachable.
-   */
-  onNoResponse(store: CachedStore, { sentAt, timeoutMs, keepsEpoch }: MissingResponse): void {
+  /** Checks a store in the background once it has stopped responding, because its callers may have no time for that. */
+  onNoResponse(store: CachedStore, request: MissingResponse): void {
     const { storeLivenessTimeoutMs } = this.#options.settings;
-    const { unresponsive, address } = store;
     if (storeLivenessTimeoutMs === 0 || store.liveness !== "reachable" || this.#suspects.has(store)) return;
-    if (unresponsive.extend(sentAt, this.#now()) < storeLivenessTimeoutMs) return;
+    if (store.unresponsive.extend(request.sentAt, this.#now()) < storeLivenessTimeoutMs) return;
     this.#suspects.add(store);
     const check = async (signal: AbortSignal): Promise<void> => {
-      const liveness = await this.#probe(store, signal, Math.max(timeoutMs, storeLivenessTimeoutMs));
+      await this.#checkSuspect(store, request, signal);
       this.#suspects.delete(store);
-      const isCurrent = unresponsive.isOngoing && store.hasAddress && store.address === address;
-      unresponsive.end(this.#now());
-      if (isCurrent && liveness !== "reachable") this.#markUnreachable(store, liveness, keepsEpoch);
+      store.unresponsive.end(this.#now());
     };
     runDetached(() => this.#background.start(`check the liveness of store ${store.id}`, check));
   }
@@ -340,6 +334,26 @@ export class StoreCache {
       const durationMs = deadline.elapsedMs();
       this.#options.observe({ type: "probe", storeId, address, durationMs, isReachable });
     }
+  }
+
+  /**
+   * Waits for a whole attempt and then probes, as a call with enough time would. Short timeouts, or a blocked event loop,
+   * therefore cannot make a slow store unreachable.
+   */
+  async #checkSuspect(
+    store: CachedStore,
+    { timeoutMs, keepsEpoch }: MissingResponse,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { address } = store;
+    const isSuspect = (): boolean =>
+      store.unresponsive.isOngoing && store.hasAddress && store.address === address;
+    const deadline = Deadline.never(this.#options.environment.clock).withSignal(signal);
+    if (await this.#probe(store, signal, timeoutMs) === "reachable") return;
+    await deadline.sleep(Math.max(0, timeoutMs - deadline.elapsedMs()), "wait for a response");
+    if (!isSuspect()) return;
+    const liveness = await this.#probe(store, signal);
+    if (liveness !== "reachable" && isSuspect()) this.#markUnreachable(store, liveness, keepsEpoch);
   }
 
   #markUnreachable(store: CachedStore, liveness: Liveness, keepsEpoch: boolean): void {

@@ -44,7 +44,7 @@ async function crashBefore({ open, sleep }: VirtualCluster, method: string): Pro
   await sleep(25_000);
 }
 
-/** `diagnosisMs` is how long it takes a patient call to find the cause. */
+/** `diagnosisMs` is how long the default timeouts allow for finding the cause. */
 const ACCIDENTS: Record<string, { diagnosisMs: number; happen(fixture: VirtualCluster): Promise<void> }> = {
   "a crash before a prewrite": {
     diagnosisMs: 3_000,
@@ -52,7 +52,7 @@ const ACCIDENTS: Record<string, { diagnosisMs: number; happen(fixture: VirtualCl
   },
   "a crash before a commit": { diagnosisMs: 3_000, happen: (fixture) => crashBefore(fixture, "KvCommit") },
   "a frozen leader": {
-    diagnosisMs: 6_000,
+    diagnosisMs: 7_000,
     async happen({ cluster }): Promise<void> {
       const [frozen = assert.fail(), other] = cluster.stores();
       for (const { id } of cluster.regions()) await cluster.transferLeader(id, other?.id);
