@@ -6,8 +6,8 @@ import type { KnownBug, Patch } from "./known_bug.ts";
 /** Skips the rollback of locks that an abandoned request acquires. */
 const SKIP_LATE_LOCK_RELEASE: Patch = {
   file: "src/txn/pessimistic/pessimistic_rollback.ts",
-  text: "response.catch(() => {});",
-  replacement: "return void response.catch(() => {});",
+  text: "let isStarted = false;",
+  replacement: "return; let isStarted = false;",
 };
 
 export const OWN: readonly KnownBug[] = [
