@@ -6,8 +6,8 @@
 // - While all can be served in time, the earliest deadline goes first.
 // - While the queue is *shedding*, work that has started here goes first, then work that has started elsewhere, and
 //   then new calls. The last two go newest first, or every call would wait for its whole timeout.
-// - Work that another shedding lane has *chosen* leads the second group, and imposes this order even without shedding.
 // - If it sheds a *finite* backlog, they go by their deadlines. The store will have time for the newer calls afterwards.
+// - Work that another shedding lane has *chosen* leads the second group, and imposes the shedding order on any queue.
 
 import type { CallLimit, Evictable } from "../../async/operation/call_limit.ts";
 import type { Progress } from "../../async/operation/work.ts";
