@@ -11,7 +11,7 @@ import type { probeKey, RegionLockDependencies, resolveRegionLocks } from "./reg
 export interface FeedDependencies extends RegionLockDependencies {
   readonly streams: FeedStreams;
   readonly regions: Pick<RegionCache, "peek" | "loadPage" | "locate" | "invalidate" | "updateLeader">;
-  readonly stores: Pick<StoreCache, "onSendFailure">;
+  readonly stores: Pick<StoreCache, "monitor">;
   // The following are not imported, because a bundler wraps every module that lazily loaded code imports.
   readonly createOperation: (signal: AbortSignal) => Operation;
   readonly probeKey: typeof probeKey;

@@ -223,7 +223,7 @@ export class RegionFeed {
       onError: (error) => this.#fail(members, classifyFeedError(error)),
       onStreamClosed: (status) => {
         // Trigger a health check of the store, so that its regions are reloaded if it is down.
-        stores.onSendFailure(this.#store, this.#deps.createOperation(session.closing).deadline).catch(
+        stores.monitor.onSendFailure(this.#store, this.#deps.createOperation(session.closing).deadline).catch(
           () => {},
         );
         this.#fail(this.#members, classifyStatus(status, address));

@@ -46,6 +46,7 @@ import { RpcError } from "../rpc/grpc_status.ts";
 import { clearUndeterminedOnResponse, onUndeterminedProposal } from "./failure/undetermined.ts";
 import { applyEffect, compareEpochs } from "./failure/effects.ts";
 import { type Region, unavailableReason } from "./cache/region.ts";
+import { isStale } from "./cache/store.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
 import {
   classify,
@@ -144,6 +145,7 @@ export class RegionCall<I, O> {
       if (decision?.next === "relocate" || (!region.isValid && !this.#allowsInvalidRegion)) {
         return await this.#returnStale(decision);
       }
+      this.#options.stores.monitor.onNeeded(region.leader.store);
       const target = decision?.next === "same" && lastTarget !== undefined
         ? this.#selector.retry(lastTarget)
         : this.#selector.next();
@@ -227,6 +229,7 @@ export class RegionCall<I, O> {
     const { route, onServed } = request.options;
     const isStaleRead = route?.isStale === true;
     const isLeader = target.replica === this.#selector.leader;
+    if (isLeader) target.replica.peer.store.stalledAt = undefined;
     // A follower's response says nothing about the leader, unless this request was waiting for one.
     if (isLeader || this.#outage !== undefined) this.#outages.end(region.id);
     const prefersLeader = route?.mode === "prefer-leader";
@@ -341,16 +344,32 @@ export class RegionCall<I, O> {
   async #probe(target: ReplicaTarget): Promise<void> {
     const { store } = (target.proxy ?? target.replica).peer;
     const keepsEpoch = this.#keepsEpoch(target);
-    await this.#options.stores.onSendFailure(store, this.#args.operation.deadline, { keepsEpoch });
+    await this.#options.stores.monitor.onSendFailure(store, this.#args.operation.deadline, { keepsEpoch });
   }
 
   #onNoResponse(target: ReplicaTarget): void {
-    const { stores, settings: { attemptTimeoutMs: timeoutMs } } = this.#options;
     const { region, request: { sentAt } } = this.#args;
     // Without another replica, avoiding the store would only delay its recovery.
     if (region.peers.length === 1) return;
     const { store } = (target.proxy ?? target.replica).peer;
-    stores.onNoResponse(store, { sentAt, timeoutMs, keepsEpoch: this.#keepsEpoch(target) });
+    this.#options.stores.monitor.onNoResponse(store, sentAt, { keepsEpoch: this.#keepsEpoch(target) });
+    this.#onUnserved(target);
+  }
+
+  #onUnserved({ replica }: ReplicaTarget): void {
+    const { stores, loader } = this.#options;
+    const { region } = this.#args;
+    // A region that already skips the store has nothing to learn from PD.
+    if (
+      region.peers.length === 1 || !region.isValid || replica !== this.#selector.leader ||
+      isStale(replica.peer)
+    ) return;
+    const { store } = replica.peer;
+    stores.monitor.onUnserved(store, async (signal) => {
+      // A failure is reported in the `region-load` event.
+      const storeId = await loader.leaderStoreId(region.start, signal).catch(() => undefined);
+      return storeId !== undefined && storeId !== store.id;
+    });
   }
 
   /** With forwarding, an unreachable leader remains the target, so its peers must not become stale. */
@@ -364,6 +383,7 @@ export class RegionCall<I, O> {
     const rule = REGION_ERRORS[name];
     this.#emitRegionError(target, errorFieldName(error, name));
     const cause = this.#toError(name, target, error);
+    if (rule.kind === "server-busy" || rule.kind === "timeout") this.#onUnserved(target);
     if (rule.invalidates !== undefined) this.#options.regions.invalidate(region, rule.invalidates);
     if (rule.effect === "leader-once") this.#allowsInvalidRegion = true;
     const { replica, proxy } = target;

@@ -113,8 +113,7 @@ export interface SenderOptions {
   >;
   readonly stores: Pick<
     StoreCache,
-    | "onSendFailure"
-    | "onNoResponse"
+    | "monitor"
     | "hasMoved"
     | "markNeedsCheck"
     | "invalidate"
@@ -122,7 +121,7 @@ export interface SenderOptions {
     | "markSlow"
     | "recordRead"
   >;
-  readonly loader: Pick<RegionLoader, "build" | "byRanges">;
+  readonly loader: Pick<RegionLoader, "build" | "byRanges" | "leaderStoreId">;
   readonly api: ApiCodec;
   /** Times out the attempts that have a `lateHandler`; by default, the clock. */
   readonly timers?: Timers | undefined;

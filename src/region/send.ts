@@ -86,7 +86,9 @@ export class RegionSender {
     response: O,
   ): O | undefined {
     if (regionErrorOf(response, command) !== undefined) return undefined;
-    region.leader.store.unresponsive.end(sentAt);
+    const { store } = region.leader;
+    store.unresponsive.end(sentAt);
+    store.stalledAt = undefined;
     if (this.#outages.size > 0) this.#outages.end(region.id);
     // A response to this retry may determine the outcome of an earlier attempt.
     if (operation.isUndetermined) clearUndeterminedOnResponse(command, response, operation);

@@ -17,7 +17,7 @@ export interface FlightTask<V> {
   readonly deadline: Deadline;
   /** The action named in timeout errors, such as `"load the region"`. */
   readonly action: string;
-  /** The signal is aborted when the last waiter leaves. */
+  /** The signal is aborted when the task is canceled. */
   run(signal: AbortSignal): Promise<V>;
 }
 
@@ -27,6 +27,17 @@ export interface FlightTask<V> {
  */
 export class SingleFlight<K, V> {
   readonly #flights = new Map<K, Flight<V>>();
+  /** Tasks that continue without a waiter. */
+  readonly #abandoned = new Map<K, Flight<V>>();
+  #maxAbandoned: number;
+
+  /**
+   * @param options.maxAbandoned how many tasks, of different keys, may continue after their last waiter has left. Such a
+   * task needs its own timeout. Later callers do not join it, because it may be stuck.
+   */
+  constructor({ maxAbandoned = 0 }: { readonly maxAbandoned?: number } = {}) {
+    this.#maxAbandoned = maxAbandoned;
+  }
 
   get size(): number {
     return this.#flights.size;
@@ -47,11 +58,19 @@ export class SingleFlight<K, V> {
     } finally {
       flight.waiters--;
       if (flight.waiters === 0 && !flight.isSettled) {
-        // A later caller must start a new task instead of joining the canceled one.
+        // A later caller must start a new task instead of joining this one.
         this.#remove(key, flight);
-        flight.controller.abort();
+        if (this.#abandoned.size < this.#maxAbandoned && !this.#abandoned.has(key)) {
+          this.#abandoned.set(key, flight);
+        } else flight.controller.abort();
       }
     }
+  }
+
+  /** Cancels the tasks that have no waiter, now and in the future. */
+  cancelAbandoned(): void {
+    this.#maxAbandoned = 0;
+    for (const { controller } of this.#abandoned.values()) controller.abort();
   }
 
   #start(key: K, task: FlightTask<V>): Flight<V> {
@@ -69,6 +88,7 @@ export class SingleFlight<K, V> {
 
   #remove(key: K, flight: Flight<V>): void {
     if (this.#flights.get(key) === flight) this.#flights.delete(key);
+    if (this.#abandoned.get(key) === flight) this.#abandoned.delete(key);
   }
 }
 

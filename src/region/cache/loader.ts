@@ -20,7 +20,6 @@ export interface RegionLoaderOptions {
 }
 
 export interface RegionLoadOptions {
-  /** Aborts when the last waiter cancels. */
   readonly signal: AbortSignal;
   /** Bypasses PD followers. */
   readonly leaderOnly: boolean;
@@ -109,6 +108,16 @@ export class RegionLoader {
     // Skip unusable regions. A later point lookup of such a region reports the error.
     const regions = metas.flatMap((meta) => this.#tryBuild(meta) ?? []);
     return { regions, isComplete: metas.length >= limit || !hasGap(ranges, metas) };
+  }
+
+  /** Returns the store on which PD's leader reports the leader of a key's region, if any. */
+  async leaderStoreId(key: Uint8Array, signal: AbortSignal): Promise<bigint | undefined> {
+    const meta = await this.#observedLoad(
+      "key",
+      { signal, leaderOnly: true, missReason: "reload" },
+      (metaOptions) => this.#options.meta.regionByKey(key, { ...metaOptions, needBuckets: false }),
+    );
+    return meta?.leader?.storeId;
   }
 
   /** Builds a region from PD's or TiKV's metadata, resolving unknown stores. */

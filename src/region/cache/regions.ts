@@ -31,9 +31,9 @@ export class RegionCache {
   readonly #loader: RegionLoader;
   readonly #observe: Observer;
   readonly #cached: CachedRegions;
-  readonly #loads = new SingleFlight<string, Region>();
-  readonly #scans = new SingleFlight<string, boolean>();
-  readonly #pages = new SingleFlight<string, Uint8Array | undefined>();
+  readonly #loads = new SingleFlight<string, Region>(LOOKUPS);
+  readonly #scans = new SingleFlight<string, boolean>(LOOKUPS);
+  readonly #pages = new SingleFlight<string, Uint8Array | undefined>(LOOKUPS);
   readonly #batch = new MissBatch((keys) => this.#loadKeys(keys));
   /** Regions that recently got EpochNotMatch, by ID. */
   readonly #staleEpochs = new Map<bigint, Region>();
@@ -238,6 +238,7 @@ export class RegionCache {
   /** Clears the cache and ignores later inserts. Idempotent. */
   close(): void {
     this.#cached.close();
+    for (const flights of [this.#loads, this.#scans, this.#pages]) flights.cancelAbandoned();
   }
 
   /** Moves the key's region from the shared page into the cache. Each is used once, because it may be stale. */
@@ -445,6 +446,8 @@ class MissBatch {
   }
 }
 
+// A lookup that is slower than every call's timeout must still fill the cache. The limit bounds the load on a slow PD.
+const LOOKUPS = { maxAbandoned: 16 };
 // Regions per scan request; the same as client-go's `defaultRegionsPerBatch`.
 const SCAN_LIMIT = 128;
 // Keys per request, as in PD's Go client: servers limit the request size.

@@ -57,6 +57,8 @@ export class CachedStore {
   version = "";
   liveness: Liveness = "reachable";
   readonly unresponsive: UnresponsivePeriod = new UnresponsivePeriod();
+  /** When a request to one of its leaders first failed, or those were last checked. Reset when a leader serves one. */
+  stalledAt: number | undefined = undefined;
   /** Created on first use. */
   scores: SlowScores | undefined;
 

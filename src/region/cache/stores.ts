@@ -7,36 +7,24 @@ import { runDetached } from "../../async/context.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { noopObserver, type Observer } from "../../observe/events.ts";
-import type { Liveness } from "../../rpc/store/probe.ts";
 import { isPermanentMetaError, type MetaSource, PD_ATTEMPTS, type StoreMeta } from "./meta.ts";
 import { SlowScores } from "./slow_score.ts";
 import { CachedStore } from "./store.ts";
+import { type AvoidOptions, StoreMonitor, type StoreMonitorDeps } from "./store_monitor.ts";
 
 export interface StoreCacheOptions {
   readonly meta: Pick<MetaSource, "store" | "stores">;
   readonly environment: Environment;
-  readonly settings: {
+  readonly settings: StoreMonitorDeps["settings"] & {
     readonly pdTimeoutMs: number;
-    /** With 0, a send failure marks the store unreachable without a probe. */
-    readonly storeLivenessTimeoutMs: number;
     readonly storesRefreshMs: number;
   };
   readonly observe: Observer;
-  /** Checks the liveness of the server at an address. */
-  readonly probe: (address: string, deadline: Deadline, timeoutMs: number) => Promise<Liveness>;
+  readonly probe: StoreMonitorDeps["probe"];
   /** Requests a store's slow score. */
   readonly loadScore?: ((store: CachedStore, deadline: Deadline) => Promise<number>) | undefined;
   /** Closes the connections to an address that no longer belongs to a store. */
   readonly closeAddress: (address: string) => void;
-}
-
-/** A request that has timed out or was aborted. */
-export interface MissingResponse {
-  readonly sentAt: number;
-  /** The timeout of an attempt. */
-  readonly timeoutMs: number;
-  /** See {@linkcode StoreCache.onSendFailure}. */
-  readonly keepsEpoch: boolean;
 }
 
 /** The store list, shared between clients. Unset until one of them loads it. */
@@ -44,19 +32,13 @@ export interface SharedStores {
   stores?: readonly StoreMeta[];
 }
 
-/**
- * Caches store addresses and liveness. Stores are resolved on first use and refreshed periodically. An
- * unreachable store is health-checked until it recovers.
- */
+/** Caches the stores, which are resolved on first use and refreshed periodically. */
 export class StoreCache {
+  readonly monitor: StoreMonitor;
   readonly #options: StoreCacheOptions;
   readonly #stores = new Map<bigint, CachedStore>();
   readonly #resolveFlights = new SingleFlight<bigint, CachedStore>();
   readonly #listFlights = new SingleFlight<"stores", void>();
-  readonly #probeFlights = new SingleFlight<CachedStore, Liveness>();
-  readonly #healthChecks = new Map<CachedStore, () => void>();
-  /** The stores that `onNoResponse()` is checking. */
-  readonly #suspects = new Set<CachedStore>();
   readonly #background: Background;
   #refreshTimer: Timer | undefined;
   #shared: SharedStores | undefined;
@@ -65,6 +47,15 @@ export class StoreCache {
     this.#options = options;
     this.#background = new Background((name, cause) => {
       options.observe({ type: "warning", message: `Cannot ${name}`, cause });
+    });
+    this.monitor = new StoreMonitor({
+      clock: options.environment.clock,
+      background: this.#background,
+      observe: options.observe,
+      settings: options.settings,
+      probe: options.probe,
+      invalidate: (store, avoidOptions) => this.invalidate(store, avoidOptions),
+      reload: (store, signal) => this.#loadStore(store.id, this.#deadline(signal)),
     });
   }
 
@@ -161,44 +152,9 @@ export class StoreCache {
     return store.address !== address || !store.hasAddress;
   }
 
-  /**
-   * Probes a store after a send failure. If it is unreachable, increments its epoch (unless `keepsEpoch`) so
-   * that regions skip it, reloads its address and starts health checks.
-   */
-  async onSendFailure(
-    store: CachedStore,
-    deadline: Deadline,
-    { keepsEpoch = false }: { readonly keepsEpoch?: boolean } = {},
-  ): Promise<Liveness> {
-    if (store.liveness !== "reachable") return store.liveness;
-    const liveness = await this.#probeFlights.run(store, {
-      deadline,
-      action: `check the liveness of store ${store.id}`,
-      run: (signal) => this.#probe(store, signal),
-    });
-    if (liveness !== "reachable" && store.liveness === "reachable") {
-      this.#markUnreachable(store, liveness, keepsEpoch);
-    }
-    return store.liveness;
-  }
-
-  /** Checks a store in the background once it has stopped responding, because its callers may have no time for that. */
-  onNoResponse(store: CachedStore, request: MissingResponse): void {
-    const { storeLivenessTimeoutMs } = this.#options.settings;
-    if (storeLivenessTimeoutMs === 0 || store.liveness !== "reachable" || this.#suspects.has(store)) return;
-    if (store.unresponsive.extend(request.sentAt, this.#now()) < storeLivenessTimeoutMs) return;
-    this.#suspects.add(store);
-    const check = async (signal: AbortSignal): Promise<void> => {
-      await this.#checkSuspect(store, request, signal);
-      this.#suspects.delete(store);
-      store.unresponsive.end(this.#now());
-    };
-    runDetached(() => this.#background.start(`check the liveness of store ${store.id}`, check));
-  }
-
-  /** Increments a store's epoch without a probe, so that its regions are reloaded. */
-  invalidate(store: CachedStore): void {
-    store.epoch++;
+  /** Increments a store's epoch, so that its regions skip it and are reloaded, and reloads its address. */
+  invalidate(store: CachedStore, { keepsEpoch = false }: AvoidOptions = {}): void {
+    if (!keepsEpoch) store.epoch++;
     this.markSlow(store);
     this.markNeedsCheck(store);
   }
@@ -247,8 +203,7 @@ export class StoreCache {
   async close(): Promise<void> {
     this.#background.abort();
     this.#refreshTimer?.cancel();
-    for (const stop of this.#healthChecks.values()) stop();
-    this.#healthChecks.clear();
+    this.monitor.close();
     await this.#background.close(Deadline.after(this.#options.environment.clock, 0));
   }
 
@@ -292,7 +247,7 @@ export class StoreCache {
     if (meta === undefined || meta.state === "tombstone") {
       if (store.transition("tombstone")) {
         store.epoch++;
-        this.#stopHealthCheck(store);
+        this.monitor.unwatch(store);
         observe({ type: "store", storeId, state: "removed", address: oldAddress });
         if (oldAddress !== "") closeAddress(oldAddress);
       }
@@ -305,102 +260,10 @@ export class StoreCache {
     if (store.update(meta)) {
       observe({ type: "store", storeId, state: "moved", address: meta.address, previousAddress: oldAddress });
       closeAddress(oldAddress);
-      if (this.#healthChecks.has(store)) this.#startHealthCheck(store, 0);
+      this.monitor.onMoved(store);
     }
     store.transition("resolved");
     return store;
-  }
-
-  async #probe(
-    store: CachedStore,
-    signal: AbortSignal,
-    timeoutMs: number = this.#options.settings.storeLivenessTimeoutMs,
-  ): Promise<Liveness> {
-    const { environment, probe } = this.#options;
-    if (!store.hasAddress) return "unknown";
-    if (timeoutMs === 0) return "unreachable";
-    const deadline = Deadline.after(environment.clock, timeoutMs, signal);
-    const { id: storeId, address } = store;
-    let isReachable = false;
-    try {
-      const liveness = await probe(address, deadline, timeoutMs);
-      isReachable = liveness === "reachable";
-      return liveness;
-    } catch (error) {
-      if (signal.aborted) throw error;
-      // Any error that fails the probe would also fail requests.
-      return "unreachable";
-    } finally {
-      const durationMs = deadline.elapsedMs();
-      this.#options.observe({ type: "probe", storeId, address, durationMs, isReachable });
-    }
-  }
-
-  /**
-   * Waits for a whole attempt and then probes, as a call with enough time would. Short timeouts, or a blocked event loop,
-   * therefore cannot make a slow store unreachable.
-   */
-  async #checkSuspect(
-    store: CachedStore,
-    { timeoutMs, keepsEpoch }: MissingResponse,
-    signal: AbortSignal,
-  ): Promise<void> {
-    const { address } = store;
-    const isSuspect = (): boolean =>
-      store.unresponsive.isOngoing && store.hasAddress && store.address === address;
-    const deadline = Deadline.never(this.#options.environment.clock).withSignal(signal);
-    if (await this.#probe(store, signal, timeoutMs) === "reachable") return;
-    await deadline.sleep(Math.max(0, timeoutMs - deadline.elapsedMs()), "wait for a response");
-    if (!isSuspect()) return;
-    const liveness = await this.#probe(store, signal);
-    if (liveness !== "reachable" && isSuspect()) this.#markUnreachable(store, liveness, keepsEpoch);
-  }
-
-  #markUnreachable(store: CachedStore, liveness: Liveness, keepsEpoch: boolean): void {
-    store.liveness = liveness;
-    store.unresponsive.end(this.#now());
-    this.markSlow(store);
-    this.#options.observe({
-      type: "store",
-      storeId: store.id,
-      state: "unreachable",
-      address: store.address,
-    });
-    if (!keepsEpoch) store.epoch++;
-    this.markNeedsCheck(store);
-    this.#startHealthCheck(store, HEALTH_CHECK_INTERVAL_MS);
-  }
-
-  // Probes the store after `delayMs`, and repeats until it is reachable or removed.
-  #startHealthCheck(store: CachedStore, delayMs: number, rounds = 1): void {
-    this.#stopHealthCheck(store);
-    if (this.#background.isClosed) return;
-    const timer = this.#options.environment.clock.timer(delayMs, () => {
-      this.#healthChecks.set(store, () => {});
-      this.#background.start(`watch store ${store.id}`, async (signal) => {
-        const address = store.address;
-        const liveness = await this.#probe(store, signal);
-        if (store.state === "tombstone") return;
-        // The store moved during the probe, so the result is obsolete.
-        if (address !== store.address) return this.#startHealthCheck(store, 0);
-        store.liveness = liveness;
-        if (liveness === "reachable") {
-          this.#stopHealthCheck(store);
-          this.#options.observe({ type: "store", storeId: store.id, state: "reachable", address });
-          return;
-        }
-        this.#startHealthCheck(store, HEALTH_CHECK_INTERVAL_MS, rounds + 1);
-        if (rounds === 1 || rounds % RE_RESOLVE_ROUNDS === 0) {
-          await this.#loadStore(store.id, this.#deadline(signal));
-        }
-      });
-    }, { background: true });
-    this.#healthChecks.set(store, () => timer.cancel());
-  }
-
-  #stopHealthCheck(store: CachedStore): void {
-    this.#healthChecks.get(store)?.();
-    this.#healthChecks.delete(store);
   }
 
   #scheduleRefresh(): void {
@@ -450,10 +313,6 @@ export class StoreCache {
   }
 }
 
-// client-go's `startHealthCheckLoop` also probes every second, but re-resolves the address only every 30 s. A
-// store that restarts at a new address would stay unreachable for that long.
-const HEALTH_CHECK_INTERVAL_MS = 1_000;
-const RE_RESOLVE_ROUNDS = 3;
 // Above this many unknown stores, one GetAllStores replaces individual GetStore calls. client-go always uses
 // GetStore.
 const GET_ALL_STORES_THRESHOLD = 8;

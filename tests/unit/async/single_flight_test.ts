@@ -113,3 +113,20 @@ test("a caller with an expired deadline starts no task", async () => {
   await assert.rejects(run("a", Deadline.after(clock, 0)), TimeoutError);
   assert.equal(tasks.length, 0);
 });
+
+test("a limited number of abandoned tasks continue, one for each key", async () => {
+  const flights = new SingleFlight<string, void>({ maxAbandoned: 2 });
+  const tasks: { signal: AbortSignal; finish(): void }[] = [];
+  const run = (signal: AbortSignal) => new Promise<void>((finish) => tasks.push({ signal, finish }));
+  const abandon = (key: string) =>
+    assert.rejects(clock.run(flights.run(key, { deadline: Deadline.after(clock, 1), action: "load", run })));
+  const uncanceled = () => tasks.flatMap(({ signal }, index) => signal.aborted ? [] : [index]);
+  for (const key of ["a", "a", "b", "c"]) await abandon(key);
+  assert.deepEqual(uncanceled(), [0, 2]);
+  tasks[0]?.finish();
+  await abandon("c");
+  assert.deepEqual(uncanceled(), [0, 2, 4]);
+  flights.cancelAbandoned();
+  await abandon("d");
+  assert.deepEqual(uncanceled(), [0]);
+});

@@ -12,7 +12,7 @@ import { RegionFixture } from "../../helpers/region_fixture.ts";
 async function suspect({ clock, stores, liveness }: RegionFixture, result: Liveness): Promise<CachedStore> {
   const store = await clock.run(stores.resolve(1n, Deadline.never(clock)));
   liveness.set(store.address, result);
-  stores.onNoResponse(store, { sentAt: clock.now() - 1_000, timeoutMs: 5_000, keepsEpoch: false });
+  stores.monitor.onNoResponse(store, clock.now() - 1_000);
   await clock.advance(2_000);
   assert.equal(store.liveness, "reachable");
   return store;
@@ -31,7 +31,7 @@ for (const result of ["unknown", "unreachable"] as const) {
     const { clock, stores } = fixture;
     const store = await suspect(fixture, result);
     store.unresponsive.end(clock.now());
-    stores.onNoResponse(store, { sentAt: clock.now(), timeoutMs: 5_000, keepsEpoch: false });
+    stores.monitor.onNoResponse(store, clock.now());
     await clock.advance(3_100);
     assert.equal(store.liveness, "reachable");
   });

@@ -122,7 +122,7 @@ describe("StoreCache", () => {
     await using fixture = new RegionFixture();
     const store = await get(fixture, 1n);
     const liveness = await fixture.clock.run(
-      fixture.stores.onSendFailure(store, fixture.operation().deadline),
+      fixture.stores.monitor.onSendFailure(store, fixture.operation().deadline),
     );
     assert.equal(liveness, "reachable");
     assert.deepEqual(fixture.probes, ["store-1:20160"]);
@@ -137,7 +137,7 @@ describe("StoreCache", () => {
     fixture.liveness.set(store.address, "unreachable");
     const failures = Array.from(
       { length: 100 },
-      () => fixture.stores.onSendFailure(store, fixture.operation().deadline),
+      () => fixture.stores.monitor.onSendFailure(store, fixture.operation().deadline),
     );
     assert.deepEqual(new Set(await fixture.clock.run(Promise.all(failures))), new Set(["unreachable"]));
     assert.deepEqual(fixture.probes, ["store-1:20160"]);
@@ -148,7 +148,7 @@ describe("StoreCache", () => {
   it("[REG-034] with storeLivenessTimeoutMs 0, a send failure marks the store unreachable without a probe", async () => {
     await using fixture = new RegionFixture({ storeLivenessTimeoutMs: 0 });
     const store = await get(fixture, 1n);
-    await fixture.clock.run(fixture.stores.onSendFailure(store, fixture.operation().deadline));
+    await fixture.clock.run(fixture.stores.monitor.onSendFailure(store, fixture.operation().deadline));
     assert.deepEqual(fixture.probes, []);
     assert.equal(store.liveness, "unreachable");
   });
@@ -157,7 +157,7 @@ describe("StoreCache", () => {
     await using fixture = new RegionFixture();
     const store = await get(fixture, 1n);
     fixture.liveness.set(store.address, "unreachable");
-    await fixture.clock.run(fixture.stores.onSendFailure(store, fixture.operation().deadline));
+    await fixture.clock.run(fixture.stores.monitor.onSendFailure(store, fixture.operation().deadline));
     assert.equal(fixture.meta.count("store"), 2, "reloaded immediately after the failure");
     await fixture.clock.advance(30_500);
     assert.equal(fixture.probes.length, 31);
@@ -176,7 +176,7 @@ describe("StoreCache", () => {
     const store = await get(fixture, 1n);
     fixture.liveness.set(store.address, "unreachable");
     fixture.meta.storeList.set(1n, storeMeta(1n, "new:1"));
-    await fixture.clock.run(fixture.stores.onSendFailure(store, fixture.operation().deadline));
+    await fixture.clock.run(fixture.stores.monitor.onSendFailure(store, fixture.operation().deadline));
     await fixture.clock.advance(100);
     assert.equal(store.liveness, "reachable");
     assert.deepEqual(fixture.probes, ["store-1:20160", "new:1"]);
@@ -187,7 +187,7 @@ describe("StoreCache", () => {
     const store = await get(fixture, 1n);
     fixture.liveness.set(store.address, "unreachable");
     fixture.meta.storeList.delete(1n);
-    await fixture.clock.run(fixture.stores.onSendFailure(store, fixture.operation().deadline));
+    await fixture.clock.run(fixture.stores.monitor.onSendFailure(store, fixture.operation().deadline));
     await fixture.clock.advance(20_000);
     assert.equal(store.state, "tombstone");
     assert.equal(fixture.probes.length, 1);
@@ -197,7 +197,7 @@ describe("StoreCache", () => {
     await using fixture = new RegionFixture();
     const store = await get(fixture, 1n);
     fixture.liveness.set(store.address, "unreachable");
-    await fixture.clock.run(fixture.stores.onSendFailure(store, fixture.operation().deadline));
+    await fixture.clock.run(fixture.stores.monitor.onSendFailure(store, fixture.operation().deadline));
     fixture.meta.gate = new Promise(() => {});
     await fixture.clock.advance(15_000);
     await fixture.stores.close();
