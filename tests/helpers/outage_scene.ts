@@ -104,9 +104,20 @@ const WORKLOADS = {
     }),
 } satisfies Record<string, (client: Client, key: string, timeoutMs: number) => Promise<unknown>>;
 
-export type OutageScene = ReturnType<typeof drawOutage>;
+export interface OutageScene {
+  readonly outage: keyof typeof OUTAGES;
+  readonly seed: number;
+  readonly timeoutMs: number;
+  readonly roundTripMs: number;
+  readonly durationMs: number;
+  /** The time between two calls. */
+  readonly intervalMs: number;
+  readonly regions: number;
+  readonly workload: keyof typeof WORKLOADS;
+  readonly allowForwarding: boolean;
+}
 
-export function drawOutage(outage: keyof typeof OUTAGES, seed: number) {
+export function drawOutage(outage: keyof typeof OUTAGES, seed: number): OutageScene {
   const draw = new Draw(seed);
   const timeoutMs = Math.round(draw.log(100, 20_000));
   return {

@@ -18,7 +18,7 @@ export interface FlightTask<V> {
   /** The action named in timeout errors, such as `"load the region"`. */
   readonly action: string;
   /** The signal is aborted when the task is canceled. */
-  run(signal: AbortSignal): Promise<V>;
+  run(signal: AbortSignal, isAbandoned: () => boolean): Promise<V>;
 }
 
 /**
@@ -75,7 +75,11 @@ export class SingleFlight<K, V> {
 
   #start(key: K, task: FlightTask<V>): Flight<V> {
     const controller = new AbortController();
-    const result = startTask(task, controller.signal);
+    const result = startTask(
+      task,
+      controller.signal,
+      () => this.#abandoned.get(key)?.controller === controller,
+    );
     const flight: Flight<V> = { result, controller, waiters: 0, isSettled: false, hasThrown: false };
     this.#flights.set(key, flight);
     const onSettled = (): void => {
@@ -92,6 +96,10 @@ export class SingleFlight<K, V> {
   }
 }
 
-async function startTask<V>(task: FlightTask<V>, signal: AbortSignal): Promise<V> {
-  return await task.run(signal);
+async function startTask<V>(
+  task: FlightTask<V>,
+  signal: AbortSignal,
+  isAbandoned: () => boolean,
+): Promise<V> {
+  return await task.run(signal, isAbandoned);
 }

@@ -126,9 +126,9 @@ export class RegionCache {
     const load = {
       deadline: operation.deadline,
       action: "load regions",
-      run: async (signal: AbortSignal) => {
+      run: async (signal: AbortSignal, isAbandoned: () => boolean) => {
         const { regions } = await this.#loader.byRanges(gaps, SCAN_LIMIT, { signal, leaderOnly: false });
-        for (const region of regions) this.#cached.insert(region);
+        for (const region of regions) this.#insertLoaded(region, isAbandoned());
         return regions.at(-1)?.end;
       },
     };
@@ -275,7 +275,13 @@ export class RegionCache {
         const load = {
           deadline: operation.deadline,
           action: "load a region",
-          run: (signal: AbortSignal) => this.#load(lookup, { signal, leaderOnly }, fallback !== undefined),
+          run: (signal: AbortSignal, isAbandoned: () => boolean) =>
+            this.#load(
+              lookup,
+              { signal, leaderOnly },
+              (region) =>
+                this.#insertLoaded(region, isAbandoned(), { keepsReplaced: fallback !== undefined }),
+            ),
         };
         const flightKey = `${leaderOnly}:${lookup.flightKey()}`;
         const region = await operation.during("region", () => this.#loads.run(flightKey, load));
@@ -300,20 +306,34 @@ export class RegionCache {
 
   // PD followers may lag. If the returned region does not contain the key or is older than the cached one,
   // retry once on the PD leader, and use that response even if it cannot be cached.
-  async #load(lookup: Lookup, baseOptions: RegionLoadOptions, keepsReplaced: boolean): Promise<Region> {
+  async #load(
+    lookup: Lookup,
+    baseOptions: RegionLoadOptions,
+    insert: (region: Region) => boolean,
+  ): Promise<Region> {
     const options: RegionLoadOptions = { ...baseOptions, missReason: loadReason(lookup.cached) };
     if (!options.leaderOnly) {
       try {
         const region = await lookup.load(options);
-        if (this.#cached.insert(region, { keepsReplaced })) return region;
+        if (insert(region)) return region;
         this.#observe({ type: "region-outdated", regionId: region.id });
       } catch (error) {
         if (!TikvError.is(error) || error.kind !== "region-unavailable") throw error;
       }
     }
     const region = await lookup.load({ ...options, leaderOnly: true });
-    this.#cached.insert(region, { keepsReplaced });
+    insert(region);
     return region;
+  }
+
+  /** A lookup whose calls have ended may have been overtaken, and the epoch does not show which leader is newer. */
+  #insertLoaded(
+    region: Region,
+    isAbandoned: boolean,
+    options?: { readonly keepsReplaced: boolean },
+  ): boolean {
+    if (isAbandoned && this.#cached.peek(region.start)?.isSameVersion(region) === true) return true;
+    return this.#cached.insert(region, options);
   }
 
   // Best effort: a key that is still missing gets a single lookup, which reports any error.
@@ -341,9 +361,9 @@ export class RegionCache {
         const load = {
           deadline: operation.deadline,
           action: "load regions",
-          run: async (signal: AbortSignal) => {
+          run: async (signal: AbortSignal, isAbandoned: () => boolean) => {
             const loaded = await this.#loader.byRanges(ranges, limit, { signal, leaderOnly });
-            for (const region of loaded.regions) this.#cached.insert(region);
+            for (const region of loaded.regions) this.#insertLoaded(region, isAbandoned());
             return loaded.isComplete;
           },
         };

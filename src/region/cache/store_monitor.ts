@@ -81,9 +81,9 @@ export class StoreMonitor {
   }
 
   /**
-   * Records a request that a leader did not serve. A store whose Raft threads are stuck can pass its health check, but
-   * never learns that it has lost its regions. While it serves nothing, PD is therefore asked about one of them per
-   * interval. If that one has a new leader, all regions of the store ask their followers.
+   * Records a request that a leader did not serve. A stuck store does not learn that it has lost its regions, and
+   * may still pass its health check. While it serves nothing, PD is therefore asked about one of them per interval.
+   * If that one has a new leader, all regions of the store ask their followers.
    */
   onUnserved(store: CachedStore, hasNewLeader: (signal: AbortSignal) => Promise<boolean>): void {
     const now = this.#deps.clock.now();
@@ -190,7 +190,7 @@ export class StoreMonitor {
     this.#scheduleReload(store, recovery, CHECK_INTERVAL_MS);
   }
 
-  /** A probe in flight keeps the process alive, so those that no call needs have pauses between them. */
+  /** The probes that no call needs are short, and have pauses between them. */
   #scheduleProbe(store: CachedStore, recovery: Recovery, delayMs: number): void {
     const { clock, settings } = this.#deps;
     const timeoutMs = settings.storeLivenessTimeoutMs;
