@@ -40,3 +40,25 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
     });
   }
 }
+
+for (let seed = 1; seed <= 6; seed++) {
+  test(`the writes that have waited out a freeze are sent oldest first (seed ${seed})`, async () => {
+    const draw = new Draw(seed);
+    const timeoutMs = draw.log(600, 3_000);
+    const intervalMs = timeoutMs / draw.int(100, 200);
+    const thawsAt = timeoutMs * draw.between(5.2, 6);
+    const storeCapacity = { serviceMs: intervalMs * draw.between(0.2, 0.4), concurrency: 1 };
+    await withVirtualCluster(async ({ cluster, client, sleep }) => {
+      const { address } = cluster.stores()[0] ?? assert.fail();
+      const outcomes: Promise<string>[] = [];
+      for (let at = 0; at < thawsAt + timeoutMs; at += intervalMs) {
+        cluster.network.setLink(address, at > 3 * timeoutMs && at < thawsAt ? "silent" : "up");
+        outcomes.push(client.raw.put(`${at}`, "1", { timeoutMs }).then(() => "ok", kindOf));
+        await sleep(intervalMs);
+      }
+      // The store first executes the requests that were sent before the silence, in at most 0.4 timeouts.
+      const withTime = (await Promise.all(outcomes)).slice((thawsAt - timeoutMs * 0.5) / intervalMs);
+      assert.deepEqual(withTime.filter((outcome) => outcome !== "ok"), []);
+    }, { stores: 1, storeCapacity });
+  });
+}

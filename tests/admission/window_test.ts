@@ -189,3 +189,16 @@ test("the first calls of many callers do not count as a sustained rate", () => {
   for (; now < 9_000; now += 100) arrive(150);
   assert.equal(arrivals.isSurge, true);
 });
+
+test("the responses of another flow end a silence once the silent flow has been idle for a budget", () => {
+  const { estimator, window, request } = windowWith(8);
+  const stateAfterResponse = (sentAt: number): string => {
+    window.onResponse({ ...request, flow: new Flow(false, false), sentAt }, sentAt + 1);
+    return window.state;
+  };
+  window.onTimeout(request, 1_000);
+  assert.equal(stateAfterResponse(2_500), "silent");
+  window.onTimeout(request, 3_000);
+  while (estimator.inFlight > 0) estimator.onEnded(request);
+  assert.deepEqual([stateAfterResponse(3_500), stateAfterResponse(4_100)], ["silent", "open"]);
+});

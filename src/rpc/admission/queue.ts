@@ -165,6 +165,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.isShedding = true;
   }
 
+  /** Ends the effect of the earlier rejections on the order and the demand. */
+  forgetRejections(): void {
+    this.#rejections.at = -Infinity;
+  }
+
   /** Rejects the waiter of the lowest rank that has the least time left, unless all belong to started work. */
   evict(): boolean {
     const waiter = this.#ranks.findLast((rank) => rank.leastPromising !== undefined)?.leastPromising;

@@ -18,8 +18,9 @@ export class Silence {
   flow: Flow | undefined;
   endedAt: number = -Infinity;
   readonly #budget: Budget;
-  /** When the latest request that timed out was sent. */
+  /** When the latest request that timed out was sent, and when it ended. */
   #sentAt = 0;
+  #timedOutAt = 0;
   /** The longest timeout that was too short in this silence. */
   #timeoutMs = 0;
   /** The pairs of a region and a command that have been tried in it. `MAX_KINDS` of them stand for all. */
@@ -59,6 +60,7 @@ export class Silence {
     const hadTime = now - sentAt >= Math.max(budgetMs / HEADROOM, flow.latencyMs);
     if (!hadTime || now - flow.servedAt < budgetMs * SILENT_SHARE || sentAt < this.endedAt) return false;
     this.#sentAt = sentAt;
+    this.#timedOutAt = now;
     this.#timeoutMs = Math.max(timeoutMs, this.flow === undefined ? 0 : this.#timeoutMs);
     if (this.flow === undefined) this.#kinds.clear();
     this.#addKind(attempt);
@@ -72,7 +74,9 @@ export class Silence {
   /** Records any response, even an error of the store. Returns whether that ends a silence. */
   onResponse({ flow, sentAt }: Sample, now: number): boolean {
     if (this.flow === undefined) return false;
-    if (flow !== this.flow && this.#hasOvertaken(sentAt, now - sentAt)) return false;
+    // A flow without requests has no probe that could end its silence.
+    const isIdle = this.flow.inFlight === 0 && sentAt > this.#timedOutAt + this.#budget.ms;
+    if (flow !== this.flow && !isIdle && this.#hasOvertaken(sentAt, now - sentAt)) return false;
     this.flow = undefined;
     this.endedAt = now;
     return true;

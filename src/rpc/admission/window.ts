@@ -146,9 +146,11 @@ export class Window {
     this.#silence.onSent(attempt);
   }
 
-  /** Records any response, even an error of the store. */
-  onResponse(sample: Sample, now: number): void {
-    if (this.#silence.onResponse(sample, now)) this.#openedAt = this.#excessAt = now;
+  /** Records any response, even an error of the store. Returns whether that ends a silence that no overload has caused. */
+  onResponse(sample: Sample, now: number): boolean {
+    if (!this.#silence.onResponse(sample, now)) return false;
+    this.#openedAt = this.#excessAt = now;
+    return this.#limit === undefined && this.#isUsual();
   }
 
   /** Lets a burst grow with each response, because all of its responses may arrive within one interval. */
