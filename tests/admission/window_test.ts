@@ -202,3 +202,15 @@ test("the responses of another flow end a silence once the silent flow has been 
   while (estimator.inFlight > 0) estimator.onEnded(request);
   assert.deepEqual([stateAfterResponse(3_500), stateAfterResponse(4_100)], ["silent", "open"]);
 });
+
+test("a silent flow with nothing in flight is probed at once, even after the probe of another flow", () => {
+  const { estimator, window, request } = windowWith(8);
+  window.onTimeout(request, 1_000);
+  while (estimator.inFlight > 0) estimator.onEnded(request);
+  const other = { ...request, flow: new Flow(false, false) };
+  estimator.onSent(other.flow, 1_000);
+  window.onSent(other, 1_000);
+  assert.equal(window.nextSendAt(request, 1_000, 1_000), -Infinity);
+  estimator.onSent(request.flow, 1_000);
+  assert.ok(window.nextSendAt(request, 1_000, 1_000) > 1_000);
+});

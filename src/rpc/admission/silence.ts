@@ -42,10 +42,9 @@ export class Silence {
   spares(attempt: Attempt): boolean {
     if (this.flow === undefined) return false;
     const { flow, timeoutMs, regionId } = attempt;
-    if (timeoutMs > 2 * this.#timeoutMs) return true;
-    const isUntried = flow === this.flow
-      ? regionId !== undefined && this.#kinds.size < MAX_KINDS && !this.#kinds.has(kindOf(attempt))
-      : flow.inFlight === 0;
+    if (flow.inFlight === 0 || timeoutMs > 2 * this.#timeoutMs) return true;
+    const isUntried = flow === this.flow && regionId !== undefined && this.#kinds.size < MAX_KINDS &&
+      !this.#kinds.has(kindOf(attempt));
     return isUntried || this.#hasOvertaken(flow.sentAt, flow.latencyMs);
   }
 
