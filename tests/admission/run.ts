@@ -181,7 +181,7 @@ class Stage {
     load: Load,
     { key, otherKey }: { key: string; otherKey: string },
   ): Promise<unknown> {
-    const { workload, timeoutMs, priority, callbackMs } = load;
+    const { workload, timeoutMs, priority, callbackMs, reads = 5 } = load;
     const value = ZEROS.subarray(0, load.valueBytes);
     if (workload === "raw get") return client.raw.get(key, { timeoutMs });
     if (workload === "raw put") return client.raw.put(key, value, { timeoutMs });
@@ -195,7 +195,9 @@ class Stage {
       else if (workload === "pessimistic") await txn.getForUpdate(key, { timeoutMs });
       else if (workload === "serializable") await txn.get(otherKey, { timeoutMs });
       else if (workload !== "write" && !isBlind) await txn.get(key, { timeoutMs });
-      for (let row = 0; workload === "long" && row < 4; row++) await txn.get(`${key}/${row}`, { timeoutMs });
+      for (let row = 0; workload === "long" && row < reads - 1; row++) {
+        await txn.get(`${key}/${row}`, { timeoutMs });
+      }
       if (callbackMs > 0) await this.#sleepUntil(this.#now + callbackMs);
       if (workload === "read") return;
       txn.put(workload === "hot key" ? "0/hot" : key, value);

@@ -41,6 +41,8 @@ export interface Load {
   readonly priority?: "low" | "high" | undefined;
   /** The index of the one region that its calls go to. By default, they rotate over all. */
   readonly region?: number;
+  /** The reads of a `long` transaction, if not five. */
+  readonly reads?: number;
   readonly valueBytes: number;
   /** How long a transaction's callback waits for something else. */
   readonly callbackMs: number;

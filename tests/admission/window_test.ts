@@ -64,9 +64,9 @@ test("the first request of a transaction does not make the earlier ones look sho
   };
   for (let count = 0; count < 20; count++) run(0, 4);
   run(500, 1);
-  assert.equal(Math.round(profile.roundTrips), 4);
+  assert.equal(Math.round(profile.roundTrips()), 4);
   run(2_000, 1);
-  assert.equal(profile.roundTrips, 1);
+  assert.equal(profile.roundTrips(), 1);
 });
 
 test("a store that has fallen behind stays so while its pending requests increase", () => {

@@ -20,6 +20,8 @@ export class Work {
   readonly isTransaction: boolean;
   /** The deadline of the enclosing `client.transaction()`, which its calls do not inherit. */
   readonly deadline: Pick<Deadline, "at" | "startedAt"> | undefined;
+  /** When the call that made its first request began. */
+  startedAt: number | undefined;
   /** The admission lane of its latest request. In any other lane, it counts as a new call. */
   lane: object | undefined;
   /** The `TransactionProfile` that has recorded its latest request. */

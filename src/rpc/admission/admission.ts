@@ -24,7 +24,7 @@ export class Admission {
     this.starts = new StartQueue({
       ...deps,
       isEveryLane: (matches) => this.#isEveryLane(matches),
-      transactionMs: () => this.#transactionMs(),
+      transactionMs: (timeoutMs) => this.#transactionMs(timeoutMs),
     });
     this.#deps = {
       ...deps,
@@ -106,9 +106,11 @@ export class Admission {
   }
 
   /** The least time that a transaction needs at any store. */
-  #transactionMs(): number {
+  #transactionMs(timeoutMs: number): number {
     let ms = Infinity;
-    for (const { writes } of this.#stores.values()) ms = Math.min(ms, writes.lateness.transactionMs);
+    for (const { writes } of this.#stores.values()) {
+      ms = Math.min(ms, writes.lateness.transactionMs(timeoutMs));
+    }
     return ms === Infinity ? 0 : ms;
   }
 

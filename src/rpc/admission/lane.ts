@@ -96,9 +96,12 @@ export class Lane implements Outlet<WaitingRequest> {
     else if (command !== KvTxnHeartBeat) window.budget.addCleanup(budgetMs, now);
     const isNewCall = !command.cost.endsLocks &&
       (work === undefined ? operation.attempts === 0 : work.lane !== this);
-    if (work !== undefined) work.lane = this;
     const deadline = earlierDeadline(operation);
-    estimator.arrivals.onRequest(window.budget.ms * this.#transactions.weightedRoundTrips, now);
+    if (work !== undefined) {
+      work.lane = this;
+      work.startedAt ??= deadline.startedAt;
+    }
+    estimator.arrivals.onRequest(window.budget.ms * this.#transactions.weightedRoundTrips(), now);
     if (isNewCall) estimator.arrivals.onCall(now - deadline.startedAt);
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
@@ -183,7 +186,7 @@ export class Lane implements Outlet<WaitingRequest> {
   /** A longer transaction that starts close to its deadline can fail halfway, so those still go newest first. */
   isBacklogFinite(now: number): boolean {
     const { state, budget } = this.window;
-    return state === "limited" && Math.round(this.#transactions.roundTrips) === 1 &&
+    return state === "limited" && Math.round(this.#transactions.roundTrips()) === 1 &&
       this.#excess.isBurst(budget.ms, now);
   }
 
@@ -300,7 +303,7 @@ export class Lane implements Outlet<WaitingRequest> {
       const pending = this.#pending;
       const hasRejected = queue.hasRejected(now);
       const isShedding = this.isShedding || hasRejected;
-      const { weightedRoundTrips: roundTrips } = this.#transactions;
+      const roundTrips = this.#transactions.weightedRoundTrips();
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
       const other = this.#deps.otherLane(this);

@@ -109,6 +109,16 @@ export class WaitingRequest extends Waiter implements Attempt {
     this.#lane = lane;
   }
 
+  override get writesData(): boolean {
+    return this.flow.writesData;
+  }
+
+  override get lifetimeMs(): number {
+    const { deadline, startedAt = this.startedAt } = this.request.operation.work;
+    const hasDeadline = deadline !== undefined && deadline.at < Infinity;
+    return hasDeadline ? deadline.at - deadline.startedAt : this.expiresAt - startedAt;
+  }
+
   onWorkStarted(): void {
     const { work } = this.request.operation;
     this.#lane.queue.promote(this, work.progressIn(this.#lane), work.timesChosen);

@@ -41,10 +41,11 @@ export class Lateness {
   }
 
   /** The time that a transaction should have left when it sends its first request. */
-  get transactionMs(): number {
-    const { weightedRoundTrips, elsewhereMs } = this.#transactions;
+  transactionMs(timeoutMs: number | undefined): number {
+    if (this.#window.state !== "limited") return 0;
+    const transactions = this.#transactions;
     // About half of the time elsewhere precedes the first request.
-    return this.#window.state === "limited" ? this.writeMs * weightedRoundTrips + elsewhereMs / 2 : 0;
+    return this.writeMs * transactions.weightedRoundTrips(timeoutMs) + transactions.elsewhereMs / 2;
   }
 
   /**
@@ -58,7 +59,8 @@ export class Lateness {
   ): number {
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
-    const { roundTrips, meanRoundTrips } = this.#transactions;
+    const roundTrips = this.#transactions.roundTrips(transactionTimeoutMs(waiter.request.operation));
+    const meanRoundTrips = Math.min(roundTrips, this.#transactions.meanRoundTrips);
     // An estimate can exceed the timeout of an attempt, but no request does.
     const attempts = waiter.flow.writesData ? 1 : roundTrips;
     const ms = Math.min(this.#estimateMs(waiter), waiter.timeoutMs * attempts);
@@ -84,7 +86,8 @@ export class Lateness {
     const { state, size } = this.#window;
     const { inFlight, latencyMs } = this.#estimator;
     if (state !== "queued" || inFlight + waiting > size * OVERSHOOT) return Infinity;
-    const roundTrips = 1 + laterRoundTrips(request.operation, this.#transactions.roundTrips);
+    const total = this.#transactions.roundTrips(transactionTimeoutMs(request.operation));
+    const roundTrips = 1 + laterRoundTrips(request.operation, total);
     return expiresAt - latencyMs * OVERSHOOT * roundTrips;
   }
 
@@ -131,14 +134,22 @@ export class Lateness {
 
   #estimateMs({ request: { command, operation }, rank, progress }: WaitingRequest): number {
     const { state } = this.#window;
-    const { latencyMs, baseMs, scaledMs } = this.#estimator;
+    const { latencyMs, baseMs, scaledMs, leastMs } = this.#estimator;
     if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
     if (state !== "limited") {
       return command.cost.writesData ? this.writeMs : state === "queued" ? scaledMs : 0;
     }
-    if (operation.work.isTransaction && progress === "none") return this.transactionMs;
-    return command.isWrite ? this.writeMs : baseMs;
+    if (operation.work.isTransaction && progress === "none") {
+      return this.transactionMs(transactionTimeoutMs(operation));
+    }
+    if (command.isWrite) return this.writeMs;
+    // Started work goes by its deadline. If there is too much of it, each read would be sent just too late.
+    return progress === "here" ? Math.max(baseMs, leastMs) : baseMs;
   }
+}
+
+function transactionTimeoutMs({ work: { deadline } }: Operation): number | undefined {
+  return deadline && deadline.at - deadline.startedAt;
 }
 
 /** The round trips that follow a request, if its transaction has `total` of them. */

@@ -6,6 +6,7 @@
 // - While all can be served in time, the earliest deadline goes first.
 // - While the queue is *shedding*, work that has started here goes first, then work that has started elsewhere, and
 //   then new calls. The last two go newest first, or every call would wait for its whole timeout.
+// - In three of four turns, a short new call may overtake longer work.
 // - If it sheds a *finite* backlog, they go by their deadlines. The store will have time for the newer calls afterwards.
 // - Work that another shedding lane has *chosen* leads the second group, and imposes the shedding order on any queue.
 
@@ -16,7 +17,8 @@ import type { Clock } from "../../async/time/clock.ts";
 import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf, Observer } from "../../observe/events.ts";
-import { Rank, RANKS, type Waiter } from "./waiter.ts";
+import { Rank } from "./rank.ts";
+import { RANKS, type Waiter } from "./waiter.ts";
 
 export interface QueueDeps {
   readonly clock: Clock;
@@ -64,6 +66,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** The number of rejections at the time of the last one, and the time constant with which that decays. */
   readonly #rejections = { count: 0, at: -Infinity, memoryMs: 1 };
   #isDispatching = false;
+  #dispatchedAt = 0;
   #turnsSinceHeartbeat = Infinity;
   /** The longest wait of a waiter that passed, and the rejections, since the last `admission` event. */
   #queueMs = 0;
@@ -115,6 +118,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   dispatch(now: number): void {
     if (this.#isDispatching) return;
     this.#isDispatching = true;
+    this.#dispatchedAt = now;
     this.isBacklogFinite = this.#outlet.isBacklogFinite?.(now) === true;
     let wakeAt = this.#rejectLate(now);
     this.isShedding = this.hasRejected(now) ||
@@ -238,7 +242,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     for (let index = highestRank; index <= RANKS.low; index++) {
       const rank = this.#ranks[index];
       const waiter = this.isShedding || rank?.hasChosenWork === true
-        ? rank?.mostPromising(this.isBacklogFinite)
+        ? rank?.mostPromising(this.isBacklogFinite, this.#dispatchedAt)
         : rank?.mostUrgent;
       if (waiter !== undefined) return waiter;
     }
@@ -272,6 +276,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     this.#queueMs = Math.max(this.#queueMs, now - waiter.queuedAt);
     this.#turnsSinceHeartbeat = waiter.rank === RANKS.heartbeat ? 0 : this.#turnsSinceHeartbeat + 1;
     this.#remove(waiter);
+    this.#ranks[waiter.rank]?.onPassed();
     this.#outlet.pass(waiter, now);
     waiter.onTurn?.();
   }

@@ -13,7 +13,7 @@ import { WaitingCall } from "./waiting_call.ts";
 export interface StartQueueDeps extends QueueDeps, Pick<LaneDeps, "distanceMs"> {
   /** Whether the write lanes of all known stores match. */
   readonly isEveryLane: (matches: (lane: Lane) => boolean) => boolean;
-  readonly transactionMs: () => number;
+  readonly transactionMs: (timeoutMs: number) => number;
 }
 
 export class StartQueue implements Outlet<WaitingCall> {
@@ -63,8 +63,8 @@ export class StartQueue implements Outlet<WaitingCall> {
     return Infinity;
   }
 
-  neededMs(): number {
-    return this.#deps.transactionMs();
+  neededMs({ startedAt, expiresAt }: WaitingCall): number {
+    return this.#deps.transactionMs(expiresAt - startedAt);
   }
 
   pass(_: WaitingCall, now: number): void {

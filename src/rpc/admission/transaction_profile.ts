@@ -4,30 +4,33 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Work } from "../../async/operation/work.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
+import { FAST_GAIN, RoundTrips } from "./round_trips.ts";
 
 export class TransactionProfile {
-  /** The round trips to a store that most transactions need at most. */
-  roundTrips = 1;
-  /** The mean time that they spend elsewhere before they write: at PD and in their callbacks. */
+  readonly #roundTrips = new RoundTrips();
+  /** The mean time that transactions spend elsewhere before they write: at PD and in their callbacks. */
   elsewhereMs = 0;
   /** The base latency of their mean request as a part of the lane's. It is below 1 if only writes are slow. */
   #weight = 1;
   /** The share of the recent round trips that were the first of their call. */
   #firstShare = 1;
   #updatedAt = 0;
-  /** When a transaction last needed that many round trips. */
-  #confirmedAt = 0;
   /** How many round trips of a transaction have begun in another lane and included this one, and the latest of them. */
   readonly #joined = new WeakMap<Work, { readonly count: number; readonly latest: number }>();
 
-  /** How many times the lane's latency their requests take together. */
-  get weightedRoundTrips(): number {
-    return Math.max(1, this.roundTrips * this.#weight);
+  /** The round trips of the transactions with this timeout; by default, of all. */
+  roundTrips(timeoutMs?: number): number {
+    return this.#roundTrips.of(timeoutMs);
   }
 
-  /** The round trips of the lane's mean call. Unlike `roundTrips`, a few long transactions hardly raise it. */
+  /** How many times the lane's latency those round trips take together. */
+  weightedRoundTrips(timeoutMs?: number): number {
+    return Math.max(1, this.roundTrips(timeoutMs) * this.#weight);
+  }
+
+  /** The round trips of the lane's mean call. Unlike `roundTrips()`, a few long transactions hardly raise it. */
   get meanRoundTrips(): number {
-    return Math.min(this.roundTrips, 1 / this.#firstShare);
+    return Math.min(this.roundTrips(), 1 / this.#firstShare);
   }
 
   countRoundTrip(isFirst: boolean): void {
@@ -46,18 +49,13 @@ export class TransactionProfile {
     work.idleSince = undefined;
     // A transaction without a timeout may stay open for hours.
     if (work.deadline === undefined || work.deadline.at === Infinity) return;
-    // However few transactions follow a long one, it is forgotten in about twice their timeout.
     const timeoutMs = Math.max(work.deadline.at - work.deadline.startedAt, 1);
     const age = Math.min(1, (now - this.#updatedAt) / timeoutMs);
     this.#updatedAt = now;
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
     const roundTrips = idleSince === undefined ? this.#countJoined(work) : ++work.roundTrips;
     this.countRoundTrip(roundTrips === 1);
-    const excess = roundTrips - this.roundTrips;
-    if (excess >= 0) this.#confirmedAt = now;
-    // The first requests of transactions that run in step do not show that they have become shorter.
-    const fallGain = now - this.#confirmedAt < timeoutMs ? SLOW_GAIN : Math.max(SLOW_GAIN, age);
-    this.roundTrips += excess * (excess > 0 ? FAST_GAIN : fallGain);
+    this.#roundTrips.observe(roundTrips, timeoutMs, now);
     this.elsewhereMs *= 1 - age;
     if (cost.writesData) this.elsewhereMs += (work.elsewhereMs - this.elsewhereMs) * FAST_GAIN;
   }
@@ -70,7 +68,7 @@ export class TransactionProfile {
     // The slow callbacks may be those of other transactions.
     return Math.min(
       timeoutMs,
-      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.weightedRoundTrips,
+      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.weightedRoundTrips(totalMs),
     );
   }
 
@@ -83,7 +81,5 @@ export class TransactionProfile {
   }
 }
 
-const FAST_GAIN = 1 / 4;
 const MEAN_GAIN = 1 / 8;
 const FIRST_SHARE_GAIN = 1 / 32;
-const SLOW_GAIN = 1 / 256;
