@@ -21,6 +21,8 @@ export class Estimator {
   readonly #pdLatencyMs: () => number;
   /** The round trip of a link that has become slower for both PD and this store, and otherwise 0. */
   slowLinkMs = 0;
+  /** The part of the latency that the store's other lane may be causing, while that has no limit. */
+  otherLaneMs = 0;
   /** Whether the store has been faster than PD since PD became slow. */
   #isOnlyPdSlow = false;
   inFlight = 0;
@@ -107,6 +109,13 @@ export class Estimator {
     run.intervals = isUnqueued ? run.intervals + 1 : 0;
     run.baseMs = isUnqueued ? Math.min(run.baseMs, this.baseMs) : Infinity;
     if (run.intervals >= SETTLED_INTERVALS) this.#settledBaseMs = Math.min(this.#settledBaseMs, run.baseMs);
+  }
+
+  /** Lanes that share a queue have the same latency, and cause it in proportion to their requests in flight. */
+  measureOtherLane(other: Estimator | undefined): void {
+    this.otherLaneMs = other === undefined || other.inFlight === 0
+      ? 0
+      : Math.min(this.latencyMs, other.latencyMs) * other.inFlight / (other.inFlight + this.inFlight);
   }
 
   /** See `BaseLatency`. */

@@ -179,8 +179,9 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Too high an estimate would start the shedding, and make the oldest calls fail although all had time. */
   drainMs(count: number): number {
     if (this.window.state !== "limited") return 0;
-    const calls = count + this.#deps.waitingBefore(this);
-    return calls * this.#transactions.meanRoundTrips / this.estimator.rate;
+    const { started } = this.queue;
+    const newCalls = count - started + this.#deps.waitingBefore(this);
+    return (started + newCalls * this.#transactions.meanRoundTrips) / this.estimator.rate;
   }
 
   /** A longer transaction that starts close to its deadline can fail halfway, so those still go newest first. */
@@ -306,13 +307,18 @@ export class Lane implements Outlet<WaitingRequest> {
       const roundTrips = this.#transactions.weightedRoundTrips();
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
-      const other = this.#deps.otherLane(this);
-      window.budget.otherLaneMs = other?.window.state === "limited" && !other.isIdle
-        ? other.window.budget.ms
-        : Infinity;
+      this.#observeOtherLane();
       window.onInterval({ demand, pending, isShedding, hasRejected, isLivelocked, roundTrips }, now);
     }
     window.onServed(permit, now);
+  }
+
+  #observeOtherLane(): void {
+    const other = this.#deps.otherLane(this);
+    const isLimited = other?.window.state === "limited";
+    this.window.budget.otherLaneMs = isLimited && !other.isIdle ? other.window.budget.ms : Infinity;
+    const isUnlimited = !isLimited && other?.window.state !== "silent";
+    this.estimator.measureOtherLane(isUnlimited ? other?.estimator : undefined);
   }
 
   #onError(permit: Permit, error: unknown, now: number): void {

@@ -11,6 +11,8 @@ import type { TransactionProfile } from "./transaction_profile.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 import type { Window } from "./window.ts";
 
+type QueueState = Pick<AdmissionQueue<Waiter>, "isShedding" | "isBacklogFinite">;
+
 export class Lateness {
   readonly #estimator: Estimator;
   readonly #window: Window;
@@ -52,10 +54,17 @@ export class Lateness {
    * A waiter with less time left is rejected.
    * @param alternatives how many other calls wait, and could use its place
    */
-  neededMs(
+  neededMs(waiter: WaitingRequest, alternatives: number, queue: QueueState): number {
+    // A futile waiter that stayed held would block those behind it until they were as late, and no call would succeed.
+    const futileMs = this.#window.state === "limited" ? this.#futileMs(waiter, queue.isShedding) : 0;
+    return Math.max(futileMs, this.#remainingMs(waiter, alternatives, queue));
+  }
+
+  /** The time that a waiter's call will take, with the margin that the queue can afford. */
+  #remainingMs(
     waiter: WaitingRequest,
     alternatives: number,
-    { isShedding, isBacklogFinite }: Pick<AdmissionQueue<Waiter>, "isShedding" | "isBacklogFinite">,
+    { isShedding, isBacklogFinite }: QueueState,
   ): number {
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
@@ -91,23 +100,28 @@ export class Lateness {
     return expiresAt - latencyMs * OVERSHOOT * roundTrips;
   }
 
-  /**
-   * Whether a call would time out, and delay others that would not. It is held and not rejected, because the latency
-   * may fall. A call with less than the budget is sent, because holding it would only block the queue.
-   */
+  /** Whether a call would time out, and delay others that would not. It is held at first, because the latency may fall. */
   isFutile(waiter: WaitingRequest, isShedding: boolean, now: number): boolean {
-    const { flow, progress, startedAt, expiresAt } = waiter;
+    const leftMs = waiter.expiresAt - now;
+    return (waiter.writesData && this.#hasTooManyWrites(waiter.flow, leftMs)) ||
+      leftMs < this.#futileMs(waiter, isShedding);
+  }
+
+  /** A call with less than the budget is sent, because holding it would only block the queue. */
+  #futileMs(
+    { flow, progress, startedAt, expiresAt }: WaitingRequest,
+    isShedding: boolean,
+  ): number {
     const { inFlight, latencyMs, leastMs, baseMs } = this.#estimator;
     const { state, budget } = this.#window;
-    const leftMs = expiresAt - now;
-    if (flow.writesData && this.#hasTooManyWrites(flow, leftMs)) return true;
     if (state === "silent" || inFlight === 0 || expiresAt - startedAt + 1 < Math.max(baseMs, budget.ms)) {
-      return false;
+      return 0;
     }
     // Started work is at the head of the queue, so it is held only if it would be undetermined.
-    if (progress === "here") return state === "limited" && flow.writesData && leftMs < leastMs;
-    return (state === "limited" || isShedding) &&
-      leftMs < Math.min(Math.max(leastMs, baseMs), latencyMs, flow.typicalMs);
+    if (progress === "here") return state === "limited" && flow.writesData ? leastMs : 0;
+    return state === "limited" || isShedding
+      ? Math.min(Math.max(leastMs, baseMs), latencyMs, flow.typicalMs)
+      : 0;
   }
 
   /**

@@ -59,7 +59,7 @@ export class Limit {
     if (latencyMs < Math.min(this.#baseMs * NOISE, budgetMs)) this.#adoption?.onBaseLatency(this.#estimator);
     this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
     if (latencyMs < this.#targetMs * NOISE) {
-      if (this.#baseMs <= floorMs) this.#adoption = undefined;
+      if (this.#adoptedMs <= floorMs) this.#adoption = undefined;
       this.#restart(now);
       return false;
     }
@@ -76,7 +76,7 @@ export class Limit {
   drainIfDue(isShedding: boolean, now: number, wallNow: number): void {
     const { floorMs, intervalMs } = this.#estimator;
     const { ms: budgetMs } = this.#budget;
-    const hasAdopted = this.#baseMs > floorMs;
+    const hasAdopted = this.#adoptedMs > floorMs;
     if (!isShedding || (!hasAdopted && now - this.#met.at <= budgetMs)) return;
     const budgets = this.#adoption?.isConfirmed === true ? CONFIRMED_PERIOD_BUDGETS : DRAIN_PERIOD_BUDGETS;
     const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * budgets));
@@ -88,7 +88,7 @@ export class Limit {
 
   /** The latency that this limit does not try to remove. */
   get #baseMs(): number {
-    return Math.max(this.#estimator.floorMs, this.#adoptedMs);
+    return Math.max(this.#estimator.floorMs, this.#estimator.otherLaneMs, this.#adoptedMs);
   }
 
   /** The latency at which the window aims. */
@@ -96,7 +96,8 @@ export class Limit {
     const { ms: budgetMs } = this.#budget;
     const baseMs = this.#baseMs;
     // Unlike their bases, the distance gives the clients of a store the same queue to aim at.
-    const distanceMs = Math.max(this.#estimator.distanceMs(), this.#estimator.slowLinkMs);
+    const { slowLinkMs, otherLaneMs } = this.#estimator;
+    const distanceMs = Math.max(this.#estimator.distanceMs(), slowLinkMs, otherLaneMs);
     const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(this.#budget.storeMs);
     const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);

@@ -93,6 +93,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     return earliest;
   }
 
+  /** The waiters whose work has started here. */
+  get started(): number {
+    return this.#ranks.reduce((sum, { started }) => sum + started, 0);
+  }
+
   /** Calls `onTurn` once: without an error when the waiter has passed, and otherwise with one. */
   add(waiter: W, now: number, onTurn: (error?: TikvError) => void): void {
     if (this.length++ === 0) {

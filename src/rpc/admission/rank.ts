@@ -14,7 +14,12 @@ export class Rank<W extends Waiter> {
   /** The calls that begin with a write. They are not in `none`. */
   readonly #newWrites = new Group<W>();
   size = 0;
-  #turns = 0;
+  #turn = 0;
+
+  /** How many belong to work that has started in this lane. */
+  get started(): number {
+    return this.#groups.here.byAge.size;
+  }
 
   add(waiter: W): void {
     const { byDeadline, byAge } = this.#groupOf(waiter);
@@ -60,22 +65,25 @@ export class Rank<W extends Waiter> {
     const call = none.next(isBacklogFinite);
     const write = this.#newWrites.next(isBacklogFinite);
     const first = here.byDeadline.first ?? elsewhere.next(isBacklogFinite) ?? call ?? write;
-    if (first === undefined || this.#turns % TURNS_PER_ROUND === 0) return first;
-    if (write !== undefined && this.#mayOvertake(write, first, now)) return write;
-    return call !== undefined && this.#mayOvertake(call, first, now) ? call : first;
+    if (first === undefined) return undefined;
+    if (write !== undefined && this.#turn < this.#turnsBefore(first, write, now)) return write;
+    return call !== undefined && this.#turn < this.#turnsBefore(first, call, now) ? call : first;
   }
 
   onPassed(): void {
-    this.#turns++;
+    this.#turn = (this.#turn + 1) % TURNS_PER_ROUND;
   }
 
-  /** Started work goes first with each of its requests, so long work could take the whole store from short calls. */
-  #mayOvertake(call: W, other: W, now: number): boolean {
-    if (outlasts(other, call)) return canWaitFor(other, call, now);
-    if (!call.writesData || other.writesData) return false;
-    // The writes of an import wait for shorter calls, unless they are an overload of their own.
+  /**
+   * In how many turns of a round a new call overtakes the first waiter. Started work goes first with each of its
+   * requests, so long work could otherwise take the whole store.
+   */
+  #turnsBefore(first: W, call: W, now: number): number {
+    if (outlasts(first, call)) return canWaitFor(first, call, now) ? TURNS_PER_ROUND - 1 : 0;
+    if (!call.writesData || first.writesData) return 0;
+    // The writes of an import are the longer work, until they run out of time.
     const oldest = this.#newWrites.byDeadline.first ?? call;
-    return !(outlasts(oldest, other) && canWaitFor(oldest, other, now));
+    return outlasts(oldest, first) && canWaitFor(oldest, first, now) ? 1 : TURNS_PER_ROUND - 1;
   }
 
   #groupOf({ progress, writesData }: W): Group<W> {
@@ -106,7 +114,7 @@ function earlierOf<W extends Waiter>(a: Group<W>, b: Group<W>): Group<W> {
   return a.byDeadline.size > 0 && a.byDeadline.earliestAt <= b.byDeadline.earliestAt ? a : b;
 }
 
-/** In one of this many turns, no call overtakes another. */
+/** Of this many turns, one goes to the longer work. */
 const TURNS_PER_ROUND = 4;
 const TIE_BREAK_MS = 0.001;
 /** Outweighs the differences in age. */

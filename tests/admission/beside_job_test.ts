@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Short calls beside a job of long transactions, in one client.
+// Short calls beside a job of the same client.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -101,5 +101,35 @@ for (let seed = 1; seed <= 4; seed++) {
     const scene = mix.scene([transactions, mix.calls("raw put", mix.draw.log(2, 4))]);
     const share = await completedShare(scene, transactions, true);
     assert.ok(share >= 0.8, `${share}`);
+  });
+
+  test(`writes that have much time get turns in an overload of reads (seed ${seed})`, SLOW, async () => {
+    const mix = new Mix(seed);
+    const writes = {
+      ...mix.calls("raw put", mix.draw.between(0.05, 0.15), 3),
+      timeoutMs: 20 * mix.timeoutMs,
+    };
+    const { calls } = await runScene(mix.scene([writes, mix.calls("read", mix.draw.log(2, 4))]), true);
+    const slow = calls.filter((call) =>
+      call.load === writes && call.endedAt - call.startedAt > mix.timeoutMs
+    );
+    assert.equal(slow.length, 0);
+  });
+}
+
+// Seeds 8, 34 and 106 fail if a futile waiter stays held. Seeds 65, 91 and 117 fail if a limit ignores the other lane.
+for (const seed of [1, 2, 3, 4, 5, 6, 8, 34, 65, 91, 106, 117]) {
+  test(`calls recover from a spike beside a job in the other lane (seed ${seed})`, SLOW, async () => {
+    const mix = new Mix(seed);
+    const { draw } = mix;
+    const [workload, other] = draw.pick(
+      [["raw get", "raw put"], ["raw put", "raw get"], ["read", "raw get"]] as const,
+    );
+    const share = draw.between(0.1, 0.35);
+    const pace = { callers: Math.round(PER_TIMEOUT * draw.between(0.3, 0.55)) };
+    const job = { ...mix.calls(other, 0, 0, 12), timeoutMs: 20 * mix.timeoutMs, pace };
+    const spike = mix.calls(workload, draw.between(2, 4), 2, draw.between(2.3, 3));
+    const later = mix.calls(workload, share, 8, 12);
+    await assertUnharmed(mix.scene([job, mix.calls(workload, share), spike, later]), later);
   });
 }
