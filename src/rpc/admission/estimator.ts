@@ -112,10 +112,11 @@ export class Estimator {
   }
 
   /** Lanes that share a queue have the same latency, and cause it in proportion to their requests in flight. */
-  measureOtherLane(other: Estimator | undefined): void {
-    this.otherLaneMs = other === undefined || other.inFlight === 0
-      ? 0
-      : Math.min(this.latencyMs, other.latencyMs) * other.inFlight / (other.inFlight + this.inFlight);
+  measureOtherLane(other: Estimator | undefined, budgetMs: number): void {
+    const { inFlight = 0, latencyMs = 0 } = other ?? {};
+    const queueMs = Math.min(this.latencyMs, latencyMs) * inFlight / (inFlight + this.load);
+    // A target near the budget would make this lane's own requests time out.
+    this.otherLaneMs = Math.min(queueMs, budgetMs / 2);
   }
 
   /** See `BaseLatency`. */

@@ -88,7 +88,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (work?.isTransaction === true) {
       this.#transactions.onRequest(work, command, this.#weightOf(attempt.flow), now);
     } else if (!command.cost.endsLocks) this.#transactions.countRoundTrip(true);
-    const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation);
+    const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation, rank === RANKS.high);
     const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
     if (rank === RANKS.low) window.budget.onLowPriority(now);
     else if (rank === RANKS.high) window.budget.onHighPriority(window.state === "limited", now);
@@ -318,7 +318,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const isLimited = other?.window.state === "limited";
     this.window.budget.otherLaneMs = isLimited && !other.isIdle ? other.window.budget.ms : Infinity;
     const isUnlimited = !isLimited && other?.window.state !== "silent";
-    this.estimator.measureOtherLane(isUnlimited ? other?.estimator : undefined);
+    this.estimator.measureOtherLane(isUnlimited ? other?.estimator : undefined, this.window.budget.ms);
   }
 
   #onError(permit: Permit, error: unknown, now: number): void {

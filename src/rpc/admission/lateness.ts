@@ -57,7 +57,7 @@ export class Lateness {
   neededMs(waiter: WaitingRequest, alternatives: number, queue: QueueState): number {
     // A futile waiter that stayed held would block those behind it until they were as late, and no call would succeed.
     const futileMs = this.#window.state === "limited" ? this.#futileMs(waiter, queue.isShedding) : 0;
-    return Math.max(futileMs, this.#remainingMs(waiter, alternatives, queue));
+    return Math.max(Math.min(futileMs, waiter.timeoutMs), this.#remainingMs(waiter, alternatives, queue));
   }
 
   /** The time that a waiter's call will take, with the margin that the queue can afford. */

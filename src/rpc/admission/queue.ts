@@ -57,7 +57,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   hasReportedWindow = false;
   readonly #deps: QueueDeps;
   readonly #outlet: Outlet<W>;
-  readonly #ranks = Object.values(RANKS).map(() => new Rank<W>());
+  readonly #ranks = Object.values(RANKS).map(() => new Rank<W>((waiter) => this.#outlet.neededMs(waiter)));
   readonly #timer: DeadlineTimer;
   #bytes = 0;
   /** Since when the queue has not been empty, and the latest deadline since then. */

@@ -3,7 +3,7 @@
 
 import type { Progress } from "../../async/operation/work.ts";
 import { DeadlineHeap } from "../../async/time/deadline_heap.ts";
-import type { Waiter } from "./waiter.ts";
+import { RANKS, type Waiter } from "./waiter.ts";
 
 export class Rank<W extends Waiter> {
   readonly #groups: Readonly<Record<Progress, Group<W>>> = {
@@ -15,6 +15,12 @@ export class Rank<W extends Waiter> {
   readonly #newWrites = new Group<W>();
   size = 0;
   #turn = 0;
+  readonly #neededMs: (waiter: W) => number;
+
+  /** @param neededMs see `Outlet` */
+  constructor(neededMs: (waiter: W) => number) {
+    this.#neededMs = neededMs;
+  }
 
   /** How many belong to work that has started in this lane. */
   get started(): number {
@@ -64,7 +70,10 @@ export class Rank<W extends Waiter> {
     const { here, elsewhere, none } = this.#groups;
     const call = none.next(isBacklogFinite);
     const write = this.#newWrites.next(isBacklogFinite);
-    const first = here.byDeadline.first ?? elsewhere.next(isBacklogFinite) ?? call ?? write;
+    // A transaction that starts too late to commit would waste the turn of a write.
+    const isLate = call !== undefined && write !== undefined && call.expiresAt - now <= this.#neededMs(call);
+    const newCall = isLate ? write : call ?? write;
+    const first = here.byDeadline.first ?? elsewhere.next(isBacklogFinite) ?? newCall;
     if (first === undefined) return undefined;
     if (write !== undefined && this.#turn < this.#turnsBefore(first, write, now)) return write;
     return call !== undefined && this.#turn < this.#turnsBefore(first, call, now) ? call : first;
@@ -79,6 +88,7 @@ export class Rank<W extends Waiter> {
    * requests, so long work could otherwise take the whole store.
    */
   #turnsBefore(first: W, call: W, now: number): number {
+    if (call.rank === RANKS.endsLocks) return 0;
     if (outlasts(first, call)) return canWaitFor(first, call, now) ? TURNS_PER_ROUND - 1 : 0;
     if (!call.writesData || first.writesData) return 0;
     // The writes of an import are the longer work, until they run out of time.
@@ -86,8 +96,9 @@ export class Rank<W extends Waiter> {
     return outlasts(oldest, first) && canWaitFor(oldest, first, now) ? 1 : TURNS_PER_ROUND - 1;
   }
 
-  #groupOf({ progress, writesData }: W): Group<W> {
-    return progress === "none" && writesData ? this.#newWrites : this.#groups[progress];
+  #groupOf({ rank, progress, writesData }: W): Group<W> {
+    const isNewWrite = progress === "none" && writesData && rank !== RANKS.endsLocks;
+    return isNewWrite ? this.#newWrites : this.#groups[progress];
   }
 }
 

@@ -61,14 +61,16 @@ export class TransactionProfile {
   }
 
   /** The time that a call can spend on one round trip. */
-  timeoutPerRoundTripMs({ deadline, existingWork: work }: Operation): number {
+  timeoutPerRoundTripMs({ deadline, existingWork: work }: Operation, isHighPriority = false): number {
     const timeoutMs = deadline.at - deadline.startedAt;
     if (work?.deadline === undefined) return timeoutMs;
     const totalMs = work.deadline.at - work.deadline.startedAt;
+    const margin = isHighPriority ? HIGH_PRIORITY_MARGIN : 1;
+    const roundTrips = Math.min(this.weightedRoundTrips(), this.weightedRoundTrips(totalMs) * margin);
     // The slow callbacks may be those of other transactions.
     return Math.min(
       timeoutMs,
-      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / this.weightedRoundTrips(totalMs),
+      Math.max(totalMs - this.elsewhereMs, totalMs / 2) / roundTrips,
     );
   }
 
@@ -81,5 +83,7 @@ export class TransactionProfile {
   }
 }
 
+/** A small group of timeouts learns its round trips slowly, so its first transactions could time out. */
+const HIGH_PRIORITY_MARGIN = 2;
 const MEAN_GAIN = 1 / 8;
 const FIRST_SHARE_GAIN = 1 / 32;

@@ -137,7 +137,7 @@ export class Window {
   /** Records that a request has left the client's queue, whether or not it was sent. */
   onWaited(now: number): void {
     // Only responses confirm a limit, which would otherwise be kept in place by the waiting that it causes.
-    if (this.state !== "limited") this.#confirmedAt = now;
+    if (this.#limit === undefined) this.#confirmedAt = now;
   }
 
   onSent(attempt: Attempt, now: number): void {
