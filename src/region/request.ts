@@ -309,6 +309,7 @@ function send<I, O>(
     times: operation.times,
     records: request.records,
     permit,
+    writer: command.isWrite ? operation.existingWork : undefined,
     onSent: span?.addEvent.bind(span, "sent"),
   } as const;
   const response = options.client.call(targetStore, command, call, call);

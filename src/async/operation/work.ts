@@ -39,6 +39,8 @@ export class Work {
   reservations = 0;
   /** The writes that were sent and then cancelled or timed out, and whose responses have not arrived. */
   abandonedWrites = 0;
+  /** The abandoned prewrites whose responses have shown that they left no lock. */
+  locklessPrewrites = 0;
   /** Called when `abandonedWrites` returns to 0. */
   onWritesReturned: (() => void) | undefined;
   /** The lanes that have admitted its requests. Most work has only one. */
@@ -62,7 +64,8 @@ export class Work {
     (this.#waiting ??= []).push(request);
   }
 
-  onLateWriteResponse(): void {
+  onLateWriteResponse(hasLeftNoLock: boolean): void {
+    if (hasLeftNoLock) this.locklessPrewrites++;
     if (--this.abandonedWrites === 0) this.onWritesReturned?.();
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Work } from "../../async/operation/work.ts";
 import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { HeapEntry } from "../../async/time/deadline_heap.ts";
@@ -35,6 +36,7 @@ export interface EntryRequest {
   readonly priority: number;
   readonly trace?: RequestTrace | undefined;
   readonly permit?: Permit | undefined;
+  readonly writer?: Work | undefined;
 }
 
 /**
@@ -55,6 +57,7 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
   readonly startedAt: number;
   readonly trace: RequestTrace | undefined;
   readonly permit: Permit | undefined;
+  readonly writer: Work | undefined;
   container: EntryContainer | undefined;
   heapIndex = -1;
   /** Whether it was written to a stream. */
@@ -87,6 +90,7 @@ export class BatchEntry implements BatchItem, AbortListener, HeapEntry {
     this.startedAt = init.now;
     this.trace = request.trace;
     this.permit = request.permit;
+    this.writer = request.writer;
     this.#owner = init.owner;
     this.#resolve = resolve;
     this.#reject = reject;

@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Work } from "../../async/operation/work.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
 import { Chunks, type EncodedMessage, flatten } from "../../bytes/chunks.ts";
 import { ProtoReader } from "../../bytes/reader.ts";
 import type { ProtoWriter } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../transport.ts";
+import { AbandonedCommands } from "./abandoned_commands.ts";
 import { type BatchEntry, type EntryContainer, EntryTable } from "./entry.ts";
 import { OversizedBatchFilter } from "./oversized_batch.ts";
 import { BatchResponses, writeBatchRequest } from "./wire.ts";
@@ -199,8 +198,10 @@ export class BatchStream implements EntryContainer {
     for (let index = 0; index < responses.count; index++) {
       const id = responses.ids[index] as number;
       const entry = this.#pending.get(id);
+      reader.pos = responses.starts[index] as number;
+      reader.end = responses.ends[index] as number;
       if (entry === undefined) {
-        if (this.#abandoned.remove(id)) this.#owner.onLateResponse();
+        if (this.#abandoned.remove(id, reader)) this.#owner.onLateResponse();
         else this.#owner.onUnknownId(id);
         continue;
       }
@@ -210,8 +211,6 @@ export class BatchStream implements EntryContainer {
         entry.failTooLarge(size, this.#maxResponseBytes);
         continue;
       }
-      reader.pos = responses.starts[index] as number;
-      reader.end = responses.ends[index] as number;
       if (deferredResponses === undefined) deliver(entry, reader, now);
       else deferredResponses.push(new PendingResponse(entry, reader));
     }
@@ -336,71 +335,6 @@ function deliver(entry: BatchEntry, reader: ProtoReader, now?: number): void {
   else entry.failCorrupt("the response is empty or belongs to another command");
 }
 
-/**
- * Tracks the IDs of sent commands that were cancelled or timed out, so that their responses are recognized.
- * They count as in flight only while TiKV may still be executing them, because some never get a response,
- * such as proposals in a Raft group without a quorum.
- */
-class AbandonedCommands {
-  // The commands that count as in flight, by ID and by the time until which they do.
-  readonly #inFlight = new Map<number, AbandonedCommand>();
-  #expiries = new DeadlineHeap<AbandonedCommand>();
-  // IDs that no longer count as in flight: the most recent ones, and the generation before them.
-  #expiredIds = new Map<number, AbandonedCommand>();
-  #olderIds = new Map<number, AbandonedCommand>();
-
-  /** Number of commands that count as in flight. */
-  get count(): number {
-    return this.#inFlight.size;
-  }
-
-  get total(): number {
-    return this.#inFlight.size + this.#expiredIds.size + this.#olderIds.size;
-  }
-
-  add({ id, deadline, permit }: BatchEntry, now: number): void {
-    const command = { id, heapIndex: -1, work: permit?.command.isWrite === true ? permit.work : undefined };
-    if (command.work !== undefined) command.work.abandonedWrites++;
-    this.#inFlight.set(id, command);
-    const expiresAt = Math.min(deadline.at, now + MAX_EXECUTION_MS) + GRACE_MS;
-    this.#expiries.add(command, expiresAt);
-  }
-
-  /** Removes a command when its response arrives. Returns false if the ID is unknown. */
-  remove(id: number): boolean {
-    const command = this.#inFlight.get(id);
-    (command ?? this.#expiredIds.get(id) ?? this.#olderIds.get(id))?.work?.onLateWriteResponse();
-    if (command === undefined) return this.#expiredIds.delete(id) || this.#olderIds.delete(id);
-    this.#expiries.remove(command);
-    return this.#inFlight.delete(id);
-  }
-
-  /** Stops counting expired commands as in flight, and returns the next expiry time. */
-  expire(now: number): number {
-    const expiries = this.#expiries;
-    for (let next = expiries.takeExpired(now); next !== undefined; next = expiries.takeExpired(now)) {
-      this.#inFlight.delete(next.id);
-      if (this.#expiredIds.set(next.id, next).size < MAX_EXPIRED_IDS) continue;
-      this.#olderIds = this.#expiredIds;
-      this.#expiredIds = new Map();
-    }
-    return expiries.earliestAt;
-  }
-
-  clear(): void {
-    this.#inFlight.clear();
-    this.#expiries = new DeadlineHeap();
-    this.#expiredIds.clear();
-    this.#olderIds.clear();
-  }
-}
-
-interface AbandonedCommand extends HeapEntry {
-  readonly id: number;
-  /** Set for a write. */
-  readonly work: Work | undefined;
-}
-
 // Allocating the buffer for a large response costs more than filling it, so all batch streams in the process
 // share a small pool.
 const MAX_POOLED_BUFFERS = 2;
@@ -422,16 +356,6 @@ export function releaseBuffer({ buffer }: Uint8Array): void {
   bufferPool.push(buffer);
   bufferPool.sort((a, b) => b.byteLength - a.byteLength).splice(MAX_POOLED_BUFFERS);
 }
-
-/**
- * Extra time that an abandoned command counts as in flight. TiKV measures `max_execution_duration_ms` from
- * the command's arrival, so its deadline is later than the client's.
- */
-const GRACE_MS = 100;
-/** The assumed maximum execution time of an abandoned command whose deadline is later than this. */
-const MAX_EXECUTION_MS = 60_000;
-/** Expired IDs per generation. Responses to commands of earlier generations are reported as unknown. */
-const MAX_EXPIRED_IDS = 16_384;
 
 /** Approximate number of microtasks from resolving a scan response until its caller resumes. */
 const YIELD_MICROTASKS = 24;

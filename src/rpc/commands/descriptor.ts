@@ -156,6 +156,8 @@ export interface CommandTraits<I, O> {
   collapseKey?(body: I): string | undefined;
   /** For an RPC that can wait for a lock in the store: whether the response suggests that it did. */
   hasWaitedForLock?(response: O): boolean;
+  /** For a prewrite: whether the response proves that it has written no lock, and never will. */
+  hasLeftNoLock?(response: O): boolean;
   /** Returns the sizes that the `rpc` event reports. */
   entrySizes?(body: I): { readonly keyBytes: number; readonly valueBytes: number };
   /** Returns the number of keys found, for the `rpc` event of a point or batch read. */

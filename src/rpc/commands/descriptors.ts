@@ -86,7 +86,12 @@ export const KvPrewrite: Descriptor<bodies.PrewriteBody, bodies.PrewriteResponse
   guard: check.validPrewrite,
   cost: WRITES_DATA,
   origin: undefined,
-  quirks: { fieldNeeds: check.sharedLockCapability },
+  quirks: {
+    fieldNeeds: check.sharedLockCapability,
+    // TiKV returns ServerIsBusy, also for an exceeded deadline, only before it proposes a write.
+    hasLeftNoLock: ({ onePcCommitTs, regionError }) =>
+      onePcCommitTs !== 0n || regionError?.serverIsBusy !== undefined,
+  },
 });
 
 export const KvCommit: Descriptor<bodies.CommitBody, bodies.CommitResponse> = define("KvCommit", {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Work } from "../../async/operation/work.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { kindOf, TikvError } from "../../errors.ts";
@@ -52,6 +53,7 @@ export interface ChannelRequest {
   readonly forwardedHost: string | undefined;
   readonly trace?: RequestTrace | undefined;
   readonly permit?: Permit | undefined;
+  readonly writer?: Work | undefined;
 }
 
 export interface ChannelStats {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Work } from "../../async/operation/work.ts";
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { onResponseOverdue } from "../../async/time/pending_io.ts";
@@ -95,6 +96,8 @@ export interface StoreCallOptions extends RequestTrace {
   readonly region?: Replicas | undefined;
   /** The request's place in the congestion window. The channel settles it, if the request gets that far. */
   readonly permit?: Permit | undefined;
+  /** The work of a write. It learns of a response that arrives after the request was abandoned. */
+  readonly writer?: Work | undefined;
 }
 
 interface StoreCall<I, O> {
@@ -247,6 +250,7 @@ export class StoreClient {
       now,
       priority: options.priority ?? 0,
       permit: options.permit,
+      writer: options.writer,
       forwardedHost: options.forwardedHost,
       // Keep the options only if needed: if they were retained for every request, V8 would pretenure them.
       trace: isRecorded(this.#deps, options) || options.onSent !== undefined ? options : undefined,

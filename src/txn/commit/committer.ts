@@ -27,7 +27,8 @@
 // - An undetermined transaction is neither rolled back nor retried: a rollback could remove secondaries of a
 //   committed transaction, and a retry could apply it twice. Lock resolution (`locks/lock_resolver.ts`)
 //   decides it: when another transaction encounters a lock, or through `TxnContext.forceOutcome()`, which
-//   runs for `UndeterminedError.resolve()` and in the background once the requests have returned.
+//   runs for `UndeterminedError.resolve()` and in the background once the requests have returned, unless their
+//   responses show that there is no lock.
 // - In 2PC the primary is committed before any other batch. A rollback also starts with the primary,
 //   unless its prewrite was never sent or TiKV rejected it.
 // - All keys have the same commitTs. Only the primary's Commit may be retried with a later one, after a reader

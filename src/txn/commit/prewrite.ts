@@ -233,6 +233,7 @@ async function prewriteBatch(
         operation.clearUndetermined();
         await operation.backoffs.wait("regionMiss", error, { regionId: batch.region.id });
       } finally {
+        state.sentPrewrites += operation.attempts - attempts;
         if (operation.attempts > attempts && !batch.isSent) {
           batch.isSent = true;
           state.unsentKeys -= batch.mutations.length;

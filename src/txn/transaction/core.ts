@@ -383,7 +383,7 @@ export class TransactionCore implements CommitContext {
       // pessimistic locks, which would block others until their TTL expires. A prewrite still in flight can
       // succeed without its pessimistic lock, if the key has no newer write.
       this.locks.rollBackInBackground("committed");
-      this.#resolveUndetermined(this.#commitState.options.primary, this.#commitDeadline);
+      this.#resolveUndetermined(this.#commitState, this.#commitDeadline);
     } else {
       this.#transition(states.rollingBack(error));
       this.pipeline?.rollBack();
@@ -398,7 +398,7 @@ export class TransactionCore implements CommitContext {
    * Resolves an undetermined transaction in the background, so that its locks do not block others until their
    * TTL expires. Its requests in flight may finish first; a later one fails on the rollback record.
    */
-  #resolveUndetermined(primary: Uint8Array, deadline: Deadline | undefined): void {
+  #resolveUndetermined(commit: CommitState, deadline: Deadline | undefined): void {
     const { settings: { environment: { clock } }, closing, work } = this.txn.session;
     if (closing.aborted) return;
     const task = { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS } as const;
@@ -407,7 +407,9 @@ export class TransactionCore implements CommitContext {
         // The wait is part of the task, so that `close()` lets it finish.
         const responseDeadline = operation.deadline.within(MAX_RESOLVE_DELAY_MS);
         if (returned !== undefined) await responseDeadline.race(returned, "await responses").catch(() => {});
-        await this.txn.forceOutcome(primary, operation);
+        // If the store is overloaded, a check for every timeout would double its load.
+        if (commit.sentPrewrites > 0 && work?.locklessPrewrites === commit.sentPrewrites) return;
+        await this.txn.forceOutcome(commit.options.primary, operation);
       });
     if (work !== undefined && deadline?.isExpired() === true) {
       return resolve(
