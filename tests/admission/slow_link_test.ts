@@ -52,7 +52,16 @@ test("the floor rises only by a latency that PD and the store share", () => {
     let now = 0;
     for (const [servedBefore, ms] of storeMs.entries()) {
       const sequence = estimator.onSent(flow, now);
-      const sample = { flow, sequence, sentAt: now, load: 1, flowLoad: 1, servedBefore, callRate: 0 };
+      const sample = {
+        flow,
+        sequence,
+        sentAt: now,
+        load: 1,
+        otherLoad: 0,
+        flowLoad: 1,
+        servedBefore,
+        callRate: 0,
+      };
       estimator.onEnded(sample);
       estimator.onServed(sample, 1_000, now += ms);
     }

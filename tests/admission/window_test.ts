@@ -28,6 +28,7 @@ function windowWith(inFlight: number): { estimator: Estimator; window: Window; r
     sequence: 1,
     sentAt: 0,
     load: 1,
+    otherLoad: 0,
     flowLoad: 1,
     servedBefore: 0,
     callRate: 0,

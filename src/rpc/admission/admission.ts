@@ -28,8 +28,6 @@ export class Admission {
     });
     this.#deps = {
       ...deps,
-      otherLane: ({ labels: { address, lane } }) =>
-        this.#stores.get(address)?.[lane === "reads" ? "writes" : "reads"],
       onTransaction: () => this.starts.onAdmitted(),
       succeededTransactions: () => this.starts.successes,
       waitingBefore: (lane) => this.#shareOf(lane, this.callQueue.queue.length, this.starts.queue.length),
@@ -119,6 +117,8 @@ export class Admission {
       reads: new Lane({ address, lane: "reads" }, this.#deps),
       writes: new Lane({ address, lane: "writes" }, this.#deps),
     };
+    lanes.reads.other = lanes.writes;
+    lanes.writes.other = lanes.reads;
     this.#stores.set(address, lanes);
     return lanes;
   }

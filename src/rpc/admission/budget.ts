@@ -4,19 +4,12 @@
 /** A minimum over the current and the previous period. */
 export class Budget {
   ms: number = MAX_BUDGET_MS;
-  /** The budget of the store's other lane while that has a limit. */
-  otherLaneMs: number = Infinity;
   #periodMinMs = MAX_BUDGET_MS;
   #periodStartedAt = -Infinity;
   /** The share of the recent requests that had little more time than the base latency. */
   #tightShare = 0;
   #highPriorityAt = -Infinity;
   #lowPriorityAt = -Infinity;
-
-  /** Limited lanes must aim at the same queue, or the one with more time would take the whole store. */
-  get storeMs(): number {
-    return Math.min(this.ms, this.otherLaneMs);
-  }
 
   onLowPriority(now: number): void {
     this.#lowPriorityAt = now;

@@ -21,8 +21,6 @@ export class Estimator {
   readonly #pdLatencyMs: () => number;
   /** The round trip of a link that has become slower for both PD and this store, and otherwise 0. */
   slowLinkMs = 0;
-  /** The part of the latency that the store's other lane may be causing, while that has no limit. */
-  otherLaneMs = 0;
   /** Whether the store has been faster than PD since PD became slow. */
   #isOnlyPdSlow = false;
   inFlight = 0;
@@ -109,14 +107,6 @@ export class Estimator {
     run.intervals = isUnqueued ? run.intervals + 1 : 0;
     run.baseMs = isUnqueued ? Math.min(run.baseMs, this.baseMs) : Infinity;
     if (run.intervals >= SETTLED_INTERVALS) this.#settledBaseMs = Math.min(this.#settledBaseMs, run.baseMs);
-  }
-
-  /** Lanes that share a queue have the same latency, and cause it in proportion to their requests in flight. */
-  measureOtherLane(other: Estimator | undefined, budgetMs: number): void {
-    const { inFlight = 0, latencyMs = 0 } = other ?? {};
-    const queueMs = Math.min(this.latencyMs, latencyMs) * inFlight / (inFlight + this.load);
-    // A target near the budget would make this lane's own requests time out.
-    this.otherLaneMs = Math.min(queueMs, budgetMs / 2);
   }
 
   /** See `BaseLatency`. */

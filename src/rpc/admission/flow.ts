@@ -189,6 +189,8 @@ export interface Sample {
   readonly sentAt: number;
   /** The requests in flight in all flows when it was sent, including itself. */
   readonly load: number;
+  /** Those of the store's other lane. */
+  readonly otherLoad: number;
   /** Its flow's `inFlight` and `totalServed` at that time. */
   readonly flowLoad: number;
   readonly servedBefore: number;

@@ -32,8 +32,6 @@ export interface LaneDeps extends QueueDeps {
   readonly distanceMs: () => number;
   /** The current round trip to PD. It is 0 if unknown. */
   readonly pdLatencyMs: () => number;
-  /** Returns the other lane of the same store. */
-  readonly otherLane: (lane: Lane) => Lane | undefined;
   /** Called when a transaction sends its first request. */
   readonly onTransaction: () => void;
   /** How many `client.transaction()` calls have succeeded, on any store. */
@@ -50,6 +48,8 @@ export class Lane implements Outlet<WaitingRequest> {
   readonly window: Window;
   readonly lateness: Lateness;
   readonly queue: AdmissionQueue<WaitingRequest>;
+  /** The other lane of the same store. */
+  other: Lane | undefined;
   readonly #deps: LaneDeps;
   readonly #transactions = new TransactionProfile();
   readonly #livelock = new Livelock();
@@ -307,18 +307,11 @@ export class Lane implements Outlet<WaitingRequest> {
       const roundTrips = this.#transactions.weightedRoundTrips();
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
-      this.#observeOtherLane();
+      if (this.other !== undefined) window.otherLane.observe(this.other, estimator, window.budget.ms, now);
+      if (window.state !== "limited") estimator.rate *= window.otherLane.shareGrowth(permit, pending);
       window.onInterval({ demand, pending, isShedding, hasRejected, isLivelocked, roundTrips }, now);
     }
     window.onServed(permit, now);
-  }
-
-  #observeOtherLane(): void {
-    const other = this.#deps.otherLane(this);
-    const isLimited = other?.window.state === "limited";
-    this.window.budget.otherLaneMs = isLimited && !other.isIdle ? other.window.budget.ms : Infinity;
-    const isUnlimited = !isLimited && other?.window.state !== "silent";
-    this.estimator.measureOtherLane(isUnlimited ? other?.estimator : undefined, this.window.budget.ms);
   }
 
   #onError(permit: Permit, error: unknown, now: number): void {

@@ -16,6 +16,7 @@ import { rankOf, RANKS, Waiter } from "./waiter.ts";
 interface Lane {
   readonly estimator: Estimator;
   readonly queue: AdmissionQueue<WaitingRequest>;
+  readonly other: Pick<Lane, "estimator"> | undefined;
   settle(permit: Permit, isError: boolean, outcome: unknown, now?: number): void;
 }
 
@@ -40,6 +41,7 @@ export class Permit implements Sample, Attempt {
   readonly regionId: bigint | undefined;
   readonly sequence: number;
   readonly load: number;
+  readonly otherLoad: number;
   readonly flowLoad: number;
   readonly servedBefore: number;
   readonly callRate: number;
@@ -65,6 +67,7 @@ export class Permit implements Sample, Attempt {
     this.regionId = regionId;
     this.sequence = estimator.onSent(this.flow, now);
     this.load = estimator.inFlight;
+    this.otherLoad = lane.other?.estimator.inFlight ?? 0;
     this.flowLoad = this.flow.inFlight;
     this.servedBefore = this.flow.totalServed;
     this.callRate = estimator.arrivals.callRate;

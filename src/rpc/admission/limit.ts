@@ -5,6 +5,7 @@
 import { Adoption } from "./adoption.ts";
 import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
+import type { OtherLane } from "./other_lane.ts";
 import { HEADROOM, NOISE } from "./thresholds.ts";
 import { Trial } from "./trial.ts";
 
@@ -17,6 +18,7 @@ export class Limit {
   readonly trial: Trial = new Trial();
   readonly #estimator: Estimator;
   readonly #budget: Budget;
+  readonly #otherLane: OtherLane;
   /** The latency that yielding has not lowered. It is 0 until an adoption, and after the start of a drain. */
   #adoptedMs = 0;
   /** The estimator's latency, without the changes that its jitter explains. */
@@ -29,9 +31,10 @@ export class Limit {
   /** Since when the latency has stayed the same. */
   readonly #level = { at: 0, latencyMs: 0 };
 
-  constructor(estimator: Estimator, budget: Budget, now: number) {
+  constructor(estimator: Estimator, budget: Budget, otherLane: OtherLane, now: number) {
     this.#estimator = estimator;
     this.#budget = budget;
+    this.#otherLane = otherLane;
     this.rate = estimator.rate;
     this.#latencyMs = estimator.latencyMs;
     this.#restart(now);
@@ -88,7 +91,7 @@ export class Limit {
 
   /** The latency that this limit does not try to remove. */
   get #baseMs(): number {
-    return Math.max(this.#estimator.floorMs, this.#estimator.otherLaneMs, this.#adoptedMs);
+    return Math.max(this.#estimator.floorMs, this.#otherLane.queueMs, this.#adoptedMs);
   }
 
   /** The latency at which the window aims. */
@@ -96,9 +99,12 @@ export class Limit {
     const { ms: budgetMs } = this.#budget;
     const baseMs = this.#baseMs;
     // Unlike their bases, the distance gives the clients of a store the same queue to aim at.
-    const { slowLinkMs, otherLaneMs } = this.#estimator;
-    const distanceMs = Math.max(this.#estimator.distanceMs(), slowLinkMs, otherLaneMs);
-    const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(this.#budget.storeMs);
+    const distanceMs = Math.max(
+      this.#estimator.distanceMs(),
+      this.#estimator.slowLinkMs,
+      this.#otherLane.queueMs,
+    );
+    const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(Math.min(budgetMs, this.#otherLane.budgetMs));
     const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }

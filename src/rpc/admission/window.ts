@@ -9,6 +9,7 @@ import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
 import { Lag } from "./lag.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
+import { OtherLane } from "./other_lane.ts";
 import { Plateau } from "./plateau.ts";
 import { type Attempt, Silence } from "./silence.ts";
 import { SteadyState } from "./steady_state.ts";
@@ -46,10 +47,13 @@ export interface Backlog {
 
 export class Window {
   readonly budget: Budget = new Budget();
+  readonly otherLane: OtherLane = new OtherLane();
   /** In `open`, the size that responses have proven harmless. In `queued` and `limited`, the limit. */
   size = 0;
   /** When the process first read its sockets after a burst had begun to wait; `Infinity` until then. */
   polledAt = 0;
+  /** When its own demand last exceeded the capacity. Two lanes could otherwise keep each other limited. */
+  overloadedAt: number = -Infinity;
   readonly #estimator: Estimator;
   readonly #clock: Clock;
   readonly #silence = new Silence(this.budget);
@@ -211,7 +215,7 @@ export class Window {
       this.#plateau.interrupt(now);
     }
     const isBounded = this.#isBounded(backlog, now);
-    if (!isSteady && !isBounded && this.#isExcessive(backlog)) this.#excessAt = now;
+    if (!isSteady && !isBounded) this.#detectExcess(backlog, now);
     this.#estimator.settleBase(state === "open" && !this.#hasQueue);
     if (!isBounded && this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
@@ -251,6 +255,12 @@ export class Window {
       pending <= this.#capacity() / WRITE_SHARE;
   }
 
+  /** The demand of one lane fits only because the other yields, so the two are limited together. */
+  #detectExcess(backlog: Backlog, now: number): void {
+    if (this.#isExcessive(backlog)) this.overloadedAt = this.#excessAt = now;
+    if (this.otherLane.isOverloaded) this.#queueAt = this.#excessAt = now;
+  }
+
   /** A client that left an effective limit early would take the shares of those that keep theirs. */
   #isExcessive({ demand, isShedding }: Backlog): boolean {
     const total = this.#estimator.inFlight + demand;
@@ -271,7 +281,7 @@ export class Window {
 
   #startLimit(now: number): Limit {
     this.#estimator.limitedAt = Math.min(this.#estimator.limitedAt, now);
-    return this.#limit ??= new Limit(this.#estimator, this.budget, now);
+    return this.#limit ??= new Limit(this.#estimator, this.budget, this.otherLane, now);
   }
 
   #endLimit(): void {
