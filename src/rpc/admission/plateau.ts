@@ -7,23 +7,20 @@ import { NOISE } from "./thresholds.ts";
 export class Plateau {
   /** The number of pending requests above which the backlog has risen again. */
   #ceiling = 0;
-  /** A ring buffer of the times of the latest rises. Together, they amount to a doubling. */
+  /** The times of the latest rises, oldest first. Together, they amount to a doubling. */
   readonly #roseAt: number[] = Array(RISES_PER_DOUBLING).fill(0);
-  #oldest = 0;
-  /** When the backlog last halved, which supersedes the earlier rises. */
-  #fellAt = 0;
   #interruptedAt = -Infinity;
 
   /** Records a new request, which `pending` includes. */
   onRequest(pending: number, now: number): void {
     if (2 * pending < this.#ceiling) {
       this.#ceiling = pending;
-      this.#fellAt = now;
+      this.#roseAt.fill(now);
     }
     while (pending > this.#ceiling) {
       this.#ceiling = this.#ceiling * NOISE + 1;
-      this.#roseAt[this.#oldest] = now;
-      this.#oldest = (this.#oldest + 1) % RISES_PER_DOUBLING;
+      this.#roseAt.shift();
+      this.#roseAt.push(now);
     }
   }
 
@@ -37,8 +34,7 @@ export class Plateau {
    * @param periodMs the time that a call has for all of its round trips
    */
   isReached(periodMs: number, now: number): boolean {
-    const firstAt = Math.max(this.#fellAt, this.#roseAt[this.#oldest] ?? now);
-    const lastAt = Math.max(this.#fellAt, this.#roseAt.at(this.#oldest - 1) ?? now);
+    const [firstAt, lastAt] = [this.#roseAt[0] ?? now, this.#roseAt.at(-1) ?? now];
     return now - this.#interruptedAt > 2 * periodMs && now - lastAt > Math.min(lastAt - firstAt, periodMs);
   }
 }
