@@ -148,7 +148,7 @@ test("the flows adopt a latency that changes in every interval", () => {
     base.observe({ latencyMs, load: 1, pauseMs: 0 }, estimator, false);
   };
   measure(1, 1, 0);
-  const limit = new Limit(estimator, window.budget, 0);
+  const limit = new Limit(estimator, window.budget, window.otherLane, 0);
   let highestBaseMs = 0;
   for (let interval = 1; interval <= 100; interval++) {
     measure(interval % 2 === 0 ? 500 : 800, 0.01, 100 * interval);

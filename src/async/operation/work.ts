@@ -54,6 +54,11 @@ export class Work {
     this.deadline = transaction;
   }
 
+  /** The timeout of the enclosing `client.transaction()`. It is `Infinity` if each call has only its own. */
+  get timeoutMs(): number {
+    return this.deadline === undefined ? Infinity : this.deadline.at - this.deadline.startedAt;
+  }
+
   progressIn(lane: object): Progress {
     if (this.#firstLane === undefined) return "none";
     return this.#firstLane === lane || this.#otherLanes?.has(lane) === true ? "here" : "elsewhere";

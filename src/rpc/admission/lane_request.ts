@@ -117,9 +117,8 @@ export class WaitingRequest extends Waiter implements Attempt {
   }
 
   override get lifetimeMs(): number {
-    const { deadline, startedAt = this.startedAt } = this.request.operation.work;
-    const hasDeadline = deadline !== undefined && deadline.at < Infinity;
-    return hasDeadline ? deadline.at - deadline.startedAt : this.expiresAt - startedAt;
+    const { timeoutMs, startedAt = this.startedAt } = this.request.operation.work;
+    return timeoutMs < Infinity ? timeoutMs : this.expiresAt - startedAt;
   }
 
   onWorkStarted(): void {

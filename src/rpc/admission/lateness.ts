@@ -43,7 +43,7 @@ export class Lateness {
   }
 
   /** The time that a transaction should have left when it sends its first request. */
-  transactionMs(timeoutMs: number | undefined): number {
+  transactionMs(timeoutMs: number): number {
     if (this.#window.state !== "limited") return 0;
     const transactions = this.#transactions;
     // About half of the time elsewhere precedes the first request.
@@ -68,7 +68,7 @@ export class Lateness {
   ): number {
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
-    const roundTrips = this.#transactions.roundTrips(transactionTimeoutMs(waiter.request.operation));
+    const roundTrips = this.#transactions.roundTrips(waiter.request.operation.work.timeoutMs);
     const meanRoundTrips = Math.min(roundTrips, this.#transactions.meanRoundTrips);
     // An estimate can exceed the timeout of an attempt, but no request does.
     const attempts = waiter.flow.writesData ? 1 : roundTrips;
@@ -95,7 +95,7 @@ export class Lateness {
     const { state, size } = this.#window;
     const { inFlight, latencyMs } = this.#estimator;
     if (state !== "queued" || inFlight + waiting > size * OVERSHOOT) return Infinity;
-    const total = this.#transactions.roundTrips(transactionTimeoutMs(request.operation));
+    const total = this.#transactions.roundTrips(request.operation.work.timeoutMs);
     const roundTrips = 1 + laterRoundTrips(request.operation, total);
     return expiresAt - latencyMs * OVERSHOOT * roundTrips;
   }
@@ -154,16 +154,12 @@ export class Lateness {
       return command.cost.writesData ? this.writeMs : state === "queued" ? scaledMs : 0;
     }
     if (operation.work.isTransaction && progress === "none") {
-      return this.transactionMs(transactionTimeoutMs(operation));
+      return this.transactionMs(operation.work.timeoutMs);
     }
     if (command.isWrite) return this.writeMs;
     // Started work goes by its deadline. If there is too much of it, each read would be sent just too late.
     return progress === "here" ? Math.max(baseMs, leastMs) : baseMs;
   }
-}
-
-function transactionTimeoutMs({ work: { deadline } }: Operation): number | undefined {
-  return deadline && deadline.at - deadline.startedAt;
 }
 
 /** The round trips that follow a request, if its transaction has `total` of them. */

@@ -15,9 +15,8 @@ export class Livelock {
   #expiresAt = -Infinity;
 
   /** Records a request that outlived its call. It counts if the latency explains that, and not a pause or a callback. */
-  onExpired({ roundTrips, deadline, elsewhereMs }: Work, latencyMs: number): void {
+  onExpired({ roundTrips, deadline, timeoutMs, elsewhereMs }: Work, latencyMs: number): void {
     if (deadline === undefined || roundTrips < 2 || deadline.startedAt < this.#succeededAt) return;
-    const timeoutMs = deadline.at - deadline.startedAt;
     // A slow link would have delayed its timestamp as much.
     if (elsewhereMs > latencyMs / 2 || latencyMs * roundTrips * HEADROOM < timeoutMs) return;
     this.#timeouts++;

@@ -48,8 +48,8 @@ export class TransactionProfile {
     work.elsewhereMs += now - (idleSince ?? now);
     work.idleSince = undefined;
     // A transaction without a timeout may stay open for hours.
-    if (work.deadline === undefined || work.deadline.at === Infinity) return;
-    const timeoutMs = Math.max(work.deadline.at - work.deadline.startedAt, 1);
+    if (work.timeoutMs === Infinity) return;
+    const timeoutMs = Math.max(work.timeoutMs, 1);
     const age = Math.min(1, (now - this.#updatedAt) / timeoutMs);
     this.#updatedAt = now;
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
@@ -64,7 +64,7 @@ export class TransactionProfile {
   timeoutPerRoundTripMs({ deadline, existingWork: work }: Operation, isHighPriority = false): number {
     const timeoutMs = deadline.at - deadline.startedAt;
     if (work?.deadline === undefined) return timeoutMs;
-    const totalMs = work.deadline.at - work.deadline.startedAt;
+    const totalMs = work.timeoutMs;
     const margin = isHighPriority ? HIGH_PRIORITY_MARGIN : 1;
     const roundTrips = Math.min(this.weightedRoundTrips(), this.weightedRoundTrips(totalMs) * margin);
     // The slow callbacks may be those of other transactions.

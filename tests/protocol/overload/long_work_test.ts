@@ -72,7 +72,7 @@ for (let seed = 1; seed <= 3; seed++) {
         };
       });
       assert.equal(on.laterFailures, 0);
-      assert.ok(on.jobFailures <= off.jobFailures, JSON.stringify({ on, off }));
+      assert.ok(on.jobFailures <= Math.min(off.jobFailures, length / 20), JSON.stringify({ on, off }));
     });
   }
 }
