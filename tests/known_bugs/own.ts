@@ -211,7 +211,7 @@ export const OWN: readonly KnownBug[] = [
       "Commands without a response use up the in-flight slots, so the store becomes permanently unreachable",
     from: "7ffd39b",
     patches: [{
-      file: "src/rpc/batch/stream.ts",
+      file: "src/rpc/batch/abandoned_commands.ts",
       text: "const expiresAt = Math.min(deadline.at, now + MAX_EXECUTION_MS) + GRACE_MS;",
       replacement: "const expiresAt = Infinity;",
     }],

@@ -97,3 +97,23 @@ for (const admissionControl of [true, false]) {
     }
   }
 }
+
+test("a late commit is checked if an interceptor may have sent its prewrites twice", async () => {
+  await withVirtualCluster(async ({ cluster, open, sleep }) => {
+    const client = await open({
+      timeoutMs: 1_000,
+      interceptors: [
+        (call, next) => call.method === "KvPrewrite" ? Promise.race([next(call), next(call)]) : next(call),
+      ],
+    });
+    const checks = cluster.faults.add({ method: "KvCheckTxnStatus" }, { type: "delay", ms: 0 });
+    cluster.faults.add({ method: "KvPrewrite" }, { type: "delay", ms: 2_000 });
+    cluster.faults.add({ method: "KvPrewrite", times: 1 }, BUSY);
+    await assert.rejects(
+      client.transaction((txn) => txn.put("a", "value"), { commit: "async" }),
+      UndeterminedError,
+    );
+    await sleep(10_000);
+    assert.equal(checks.hits, 1);
+  }, { stores: 1, dataMode: "txn" });
+});
