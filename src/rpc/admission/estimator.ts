@@ -30,7 +30,10 @@ export class Estimator {
   sentAt = 0;
   /** See `Flow`. */
   jitterMs = 0;
-  /** Responses per millisecond, by Little's law. It is too low for a round trip after a latency step. */
+  /**
+   * Responses per millisecond, by Little's law, times `OtherLane.shareGrowth()`. It is too low for a round trip after
+   * a latency step.
+   */
   rate = 0;
   /** The median of the recent intervals' responses per millisecond. A latency step does not change it. */
   usualRate = 0;

@@ -26,7 +26,7 @@ export class OtherLane {
   budgetMs: number = Infinity;
   /** The part of this lane's latency that it may be causing, while it has no limit. */
   queueMs = 0;
-  /** Its requests in flight or waiting, if the latencies of the lanes agree; otherwise `Infinity`. */
+  /** Its requests in flight or waiting, if it has the same latency and no limit; otherwise `Infinity`. */
   #pending = Infinity;
   #sharedAt = -Infinity;
 
@@ -40,7 +40,7 @@ export class OtherLane {
     if (sharesQueue) this.#sharedAt = now;
     const isLimited = window.state === "limited";
     this.isOverloaded = sharesQueue && isLimited && now - window.overloadedAt < window.budget.ms;
-    this.#pending = hasSameLatency ? pending : Infinity;
+    this.#pending = hasSameLatency && !isLimited ? pending : Infinity;
     // A light lane is often idle for a moment.
     this.budgetMs = now - this.#sharedAt < budgetMs || (isLimited && pending > 0)
       ? window.budget.ms
