@@ -562,6 +562,7 @@ export interface CommandTraits<I, O> {
   encodeInChunks?(body: I): Chunks | undefined;
   collapseKey?(body: I): string | undefined;
   hasWaitedForLock?(response: O): boolean;
+  hasLeftNoLock?(response: O): boolean;
   entrySizes?(body: I): {
     readonly keyBytes: number;
     readonly valueBytes: number;
