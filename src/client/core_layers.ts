@@ -312,6 +312,10 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
     });
   };
 
+  // A store's only responses may have waited in its queue, and PD may be further away than the store.
+  const roundTripMs = (address: string): number =>
+    Math.min(client.lowestLatencyMs(address) ?? 0, core.conn.channel.lowestLatencyMs ?? 0);
+
   // Each data mode has its own region cache and sender, because the modes encode region boundaries differently.
   const routingOf = (api: ApiCodec, meta: PdMeta): ModeLayers["routing"] => {
     const loader = new RegionLoader({ meta, stores, environment, settings, observe });
@@ -333,6 +337,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       loader,
       api,
       timers: new SharedTimers(settings.environment.clock),
+      roundTripMs,
       settings,
       clusterId,
     });

@@ -387,6 +387,7 @@ export class RegionCall<I, O> {
     if (rule.invalidates !== undefined) this.#options.regions.invalidate(region, rule.invalidates);
     if (rule.effect === "leader-once") this.#allowsInvalidRegion = true;
     const { replica, proxy } = target;
+    operation.backoffs.roundTripMs = this.#options.roundTripMs((proxy ?? replica).peer.store.address);
     await applyEffect(rule.effect, this.#options, {
       region,
       operation,

@@ -125,6 +125,8 @@ export interface SenderOptions {
   readonly api: ApiCodec;
   /** Times out the attempts that have a `lateHandler`; by default, the clock. */
   readonly timers?: Timers | undefined;
+  /** The least time in which a store can respond. It is 0 if unknown. */
+  readonly roundTripMs: (address: string) => number;
   readonly clusterId: bigint;
   readonly settings: {
     readonly environment: Environment;
@@ -163,6 +165,9 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   const { request, request: { command }, operation, operation: { deadline } } = args;
   const now = args.now ?? options.settings.environment.clock.now();
   if (deadline.isAborted || now >= deadline.at) deadline.throwIfExpired(`send ${command.name}`);
+  if (isLateWrite(options, args, now)) {
+    throw deadline.timeoutError(`send ${command.name} with less than a round trip left`);
+  }
   const body = encodeBody(request);
   // A request that processes a whole region takes long without any queue.
   const admission = command.isLong === true ? undefined : options.admission;
@@ -182,6 +187,20 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
   request.sentAt = now;
   // If the originals outlived a burst's wait, V8 would pretenure them for every later request.
   return sendAfterWait(options, { ...args }, { lane, request: { ...admissionRequest } });
+}
+
+/**
+ * Whether no response could arrive in time, so that the write would be undetermined. It is always sent in the first half
+ * of its timeout, because only a response can show that the link has become faster.
+ */
+function isLateWrite<I, O>(
+  options: SenderOptions,
+  { peer, proxy, request, operation: { deadline } }: RegionAttempt<I, O>,
+  now: number,
+): boolean {
+  const leftMs = deadline.at - now;
+  return request.command.cost.writesData && leftMs < now - deadline.startedAt &&
+    leftMs < options.roundTripMs((proxy ?? peer).store.address);
 }
 
 /** V8 would pretenure a function literal that is assigned to the property directly; see `bytes/pretenure.ts`. */

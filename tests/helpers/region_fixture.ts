@@ -281,6 +281,7 @@ export class RegionFixture implements AsyncDisposable {
       stores: this.stores,
       loader: this.loader,
       api: createApiCodec(v1Codec("raw")),
+      roundTripMs: () => 0,
       clusterId: 99n,
       settings,
     });

@@ -97,7 +97,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     patches: [{
       file: "src/async/operation/backoff.ts",
       text:
-        "const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());",
+        "const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), this.#remainingMs());",
       replacement: "const waitMs: number | undefined = Math.min(delayMs, options.maxMs ?? Infinity);",
     }],
     caughtBy: {

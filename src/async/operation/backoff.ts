@@ -101,6 +101,8 @@ interface BackoffStats {
  * "server busy" exceed the budget by ten minutes.
  */
 export class Backoffer {
+  /** The least time that the next attempt needs. Every wait leaves that much before the deadline. */
+  roundTripMs = 0;
   readonly #options: BackofferOptions;
   readonly #budgetMs: number;
   readonly #parent: Backoffer | undefined;
@@ -137,7 +139,7 @@ export class Backoffer {
       ? { ...defaults, baseMs: lockBackoffMs ?? defaults.baseMs }
       : defaults;
     const delayMs = nextBackoffMs(config, { attempts, lastMs, random });
-    const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());
+    const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), this.#remainingMs());
     if (waitMs === undefined || this.#totalWaitMs + waitMs > this.#budgetMs) {
       throw this.#exhaustedError(name, cause);
     }
@@ -169,7 +171,7 @@ export class Backoffer {
     const { deadline, closing, tracing, onWait } = this.#options;
     const { clock } = deadline;
     const startedAt = clock.now();
-    const remainingMs = deadline.remainingMs();
+    const remainingMs = this.#remainingMs();
     // Twice the reserve, because a timer may fire early.
     const isLast = remainingMs <= 2 * LAST_ATTEMPT_MS;
     const timeLeftMs = isLast ? remainingMs - 1 : remainingMs - LAST_ATTEMPT_MS;
@@ -238,6 +240,11 @@ export class Backoffer {
     this.#totalWaitMs = Math.max(this.#totalWaitMs, fork.#parentWaitMs + fork.#totalWaitMs);
   }
 
+  /** How long an attempt can still be started. */
+  #remainingMs(): number {
+    return this.#options.deadline.remainingMs() - this.roundTripMs;
+  }
+
   #recordBackoff(name: BackoffName, waitMs: number, cause: unknown): void {
     const stats = this.#stats.get(name);
     if (stats === undefined) {
@@ -281,7 +288,7 @@ export function clampBackoffMs(waitMs: number, remainingMs: number): number | un
   return waitMs < remainingMs ? waitMs : undefined;
 }
 
-/** Time reserved for the last attempt. A write sent with less time left would likely be undetermined. */
+/** Time reserved for the server to execute the last attempt. A write with less would likely be undetermined. */
 const LAST_ATTEMPT_MS = 50;
 
 /** Returns the next delay: exponential from the base to the cap, with jitter. */

@@ -75,6 +75,8 @@ export interface ChannelStats {
 /** The channel to one store address. Routes each command to a batch stream or a unary call. */
 export class StoreChannel implements StreamPoolOwner {
   readonly address: string;
+  /** The latency of the fastest response so far. */
+  lowestLatencyMs: number | undefined;
   readonly #deps: ChannelDeps;
   /** Keyed by size class and forwarded host; "" is for small, direct commands. */
   readonly #pools = new Map<string, BatchStreamPool>();
@@ -185,6 +187,7 @@ export class StoreChannel implements StreamPoolOwner {
 
   onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     const { trace } = entry;
+    if (entry.receivedAt !== undefined) this.#recordLatency(entry.receivedAt - entry.sentAt);
     entry.permit?.settle(isError, outcome, entry.receivedAt);
     if (!isRecorded(this.#deps, trace)) return;
     const { command, context, body, plain, startedAt, responseBytes } = entry;
@@ -327,6 +330,7 @@ export class StoreChannel implements StreamPoolOwner {
     try {
       outcome = await this.#unary(request, received);
       isError = false;
+      this.#recordLatency(clock.now() - startedAt);
       return outcome;
     } catch (error) {
       outcome = error;
@@ -349,6 +353,10 @@ export class StoreChannel implements StreamPoolOwner {
         }, this.#deps);
       }
     }
+  }
+
+  #recordLatency(ms: number): void {
+    if (ms < (this.lowestLatencyMs ?? Infinity)) this.lowestLatencyMs = ms;
   }
 
   /** @param received receives the size of the response */

@@ -191,6 +191,11 @@ export class StoreClient {
     this.#deps.transport.closeAddress(address, version);
   }
 
+  /** The latency of a store's fastest response, unless it has not responded since its channel was opened. */
+  lowestLatencyMs(address: string): number | undefined {
+    return this.#channels.get(address)?.lowestLatencyMs;
+  }
+
   stats(): ChannelStats[] {
     return [...this.#channels.values()].map((channel) => channel.stats());
   }
