@@ -6,7 +6,7 @@ import { Adoption } from "./adoption.ts";
 import type { Budget } from "./budget.ts";
 import type { Estimator } from "./estimator.ts";
 import type { OtherLane } from "./other_lane.ts";
-import { HEADROOM, NOISE } from "./thresholds.ts";
+import { HEADROOM, MIN_OPEN_SIZE, NOISE } from "./thresholds.ts";
 import { Trial } from "./trial.ts";
 
 /** Above the longest usual round trip. */
@@ -26,7 +26,7 @@ export class Limit {
   /** Set from an adoption until the latency meets the floor's target. */
   #adoption: Adoption | undefined;
   #isDraining = false;
-  /** When the latency last met the target, and the rate at that time. */
+  /** When the latency last met the target, and the highest rate since then. */
   readonly #met = { at: 0, rate: 0 };
   /** Since when the latency has stayed the same. */
   readonly #level = { at: 0, latencyMs: 0 };
@@ -59,6 +59,7 @@ export class Limit {
     const provenRate = rate * Math.min(1, latencyMs / Math.min(this.#baseMs, this.#latencyMs));
     const decay = Math.exp(-intervalMs / budgetMs);
     this.rate = Math.max(provenRate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
+    this.#met.rate = Math.max(this.#met.rate, this.rate);
     if (latencyMs < Math.min(this.#baseMs * NOISE, budgetMs)) this.#adoption?.onBaseLatency(this.#estimator);
     this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
     if (latencyMs < this.#targetMs * NOISE) {
@@ -124,9 +125,13 @@ export class Limit {
   }
 
   #adopt(now: number): void {
+    // A latency that has outgrown an adopted one is a growing queue, in which a higher rate would cause timeouts.
+    const hasGrown = this.#adoptedMs > this.#estimator.floorMs;
     this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
-    (this.#adoption ??= new Adoption()).onAdopted(this.#estimator.rate, this.#isDraining);
+    // A large window would not regain what it has yielded before the next drain. A small one grows by its square root.
+    if (!hasGrown && this.#met.rate * this.#targetMs > MIN_OPEN_SIZE) this.rate = this.#met.rate;
+    (this.#adoption ??= new Adoption()).onAdopted(this.rate, this.#isDraining);
     this.#restart(now);
   }
 
