@@ -39,8 +39,10 @@ export class Work {
   reservations = 0;
   /** The writes that were sent and then cancelled or timed out, and whose responses have not arrived. */
   abandonedWrites = 0;
+  /** The prewrites that were sent, including retries and an interceptor's copies. */
+  sentPrewrites = 0;
   /** The abandoned prewrites whose responses have shown that they left no lock. */
-  locklessPrewrites = 0;
+  #locklessPrewrites = 0;
   /** Called when `abandonedWrites` returns to 0. */
   onWritesReturned: (() => void) | undefined;
   /** The lanes that have admitted its requests. Most work has only one. */
@@ -59,6 +61,11 @@ export class Work {
     return this.deadline === undefined ? Infinity : this.deadline.at - this.deadline.startedAt;
   }
 
+  /** Whether late responses have shown that no prewrite left a lock. */
+  get hasLeftNoLock(): boolean {
+    return this.sentPrewrites > 0 && this.#locklessPrewrites === this.sentPrewrites;
+  }
+
   progressIn(lane: object): Progress {
     if (this.#firstLane === undefined) return "none";
     return this.#firstLane === lane || this.#otherLanes?.has(lane) === true ? "here" : "elsewhere";
@@ -70,7 +77,7 @@ export class Work {
   }
 
   onLateWriteResponse(hasLeftNoLock: boolean): void {
-    if (hasLeftNoLock) this.locklessPrewrites++;
+    if (hasLeftNoLock) this.#locklessPrewrites++;
     if (--this.abandonedWrites === 0) this.onWritesReturned?.();
   }
 

@@ -246,6 +246,9 @@ export class StoreClient {
         return this.#sendAfterTimestampCheck({ time, ts }, { store, command, request, options });
       }
     }
+    if (options.writer !== undefined && command.quirks.hasLeftNoLock !== undefined) {
+      options.writer.sentPrewrites++;
+    }
     const outgoing: ChannelRequest = {
       command,
       context: command.hasContext ? request.context : NO_CONTEXT,

@@ -105,8 +105,6 @@ export class CommitState {
   usesAsyncCommit: boolean;
   /** The number of keys for which no prewrite has been sent. */
   unsentKeys: number;
-  /** The number of prewrite requests that were sent, including retries. */
-  sentPrewrites = 0;
   /** The upper bound of a commitTs that TiKV calculates; 0 for none. */
   maxCommitTs = 0n;
   /** The commitTs of a successful 1PC; otherwise 0. */

@@ -233,7 +233,6 @@ async function prewriteBatch(
         operation.clearUndetermined();
         await operation.backoffs.wait("regionMiss", error, { regionId: batch.region.id });
       } finally {
-        state.sentPrewrites += operation.attempts - attempts;
         if (operation.attempts > attempts && !batch.isSent) {
           batch.isSent = true;
           state.unsentKeys -= batch.mutations.length;

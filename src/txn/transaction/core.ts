@@ -408,7 +408,7 @@ export class TransactionCore implements CommitContext {
         const responseDeadline = operation.deadline.within(MAX_RESOLVE_DELAY_MS);
         if (returned !== undefined) await responseDeadline.race(returned, "await responses").catch(() => {});
         // If the store is overloaded, a check for every timeout would double its load.
-        if (this.#hasLeftNoLock(commit)) return;
+        if (work?.hasLeftNoLock === true) return;
         await this.txn.forceOutcome(commit.options.primary, operation);
       });
     if (work !== undefined && deadline?.isExpired() === true) {
@@ -421,12 +421,6 @@ export class TransactionCore implements CommitContext {
       background: true,
     });
     const removeCloseListener = onAborted(closing, () => timer.cancel());
-  }
-
-  /** Whether late responses have shown that no prewrite left a lock. An interceptor may have sent further copies. */
-  #hasLeftNoLock({ sentPrewrites }: CommitState): boolean {
-    const { work, settings: { interceptors } } = this.txn.session;
-    return sentPrewrites > 0 && work?.locklessPrewrites === sentPrewrites && interceptors.length === 0;
   }
 
   async #runRollback(

@@ -98,22 +98,24 @@ for (const admissionControl of [true, false]) {
   }
 }
 
-test("a late commit is checked if an interceptor may have sent its prewrites twice", async () => {
-  await withVirtualCluster(async ({ cluster, open, sleep }) => {
-    const client = await open({
-      timeoutMs: 1_000,
-      interceptors: [
-        (call, next) => call.method === "KvPrewrite" ? Promise.race([next(call), next(call)]) : next(call),
-      ],
-    });
-    const checks = cluster.faults.add({ method: "KvCheckTxnStatus" }, { type: "delay", ms: 0 });
-    cluster.faults.add({ method: "KvPrewrite" }, { type: "delay", ms: 2_000 });
-    cluster.faults.add({ method: "KvPrewrite", times: 1 }, BUSY);
-    await assert.rejects(
-      client.transaction((txn) => txn.put("a", "value"), { commit: "async" }),
-      UndeterminedError,
-    );
-    await sleep(10_000);
-    assert.equal(checks.hits, 1);
-  }, { stores: 1, dataMode: "txn" });
-});
+for (const rejected of [1, 2]) {
+  test(`an interceptor's two late prewrites cost ${2 - rejected} status checks if the store rejects ${rejected}`, async () => {
+    await withVirtualCluster(async ({ cluster, open, sleep }) => {
+      const client = await open({
+        timeoutMs: 1_000,
+        interceptors: [
+          (call, next) => call.method === "KvPrewrite" ? Promise.race([next(call), next(call)]) : next(call),
+        ],
+      });
+      const checks = cluster.faults.add({ method: "KvCheckTxnStatus" }, { type: "delay", ms: 0 });
+      cluster.faults.add({ method: "KvPrewrite" }, { type: "delay", ms: 2_000 });
+      cluster.faults.add({ method: "KvPrewrite", times: rejected }, BUSY);
+      await assert.rejects(
+        client.transaction((txn) => txn.put("a", "value"), { commit: "async" }),
+        UndeterminedError,
+      );
+      await sleep(10_000);
+      assert.equal(checks.hits, 2 - rejected);
+    }, { stores: 1, dataMode: "txn" });
+  });
+}
