@@ -264,6 +264,10 @@ export class RegionCall<I, O> {
       durationMs,
       isError: "error" in outcome,
     });
+    const { backoffs, deadline } = this.#args.operation;
+    const { address } = (target.proxy ?? target.replica).peer.store;
+    // A call that fails at once on a distant store may still have time for a nearer one.
+    backoffs.roundTripMs = Math.min(this.#options.roundTripMs(address), deadline.elapsedMs());
     if ("error" in outcome) return await this.#onSendError(target, outcome.error);
     const { command } = this.#args.request;
     const error = regionErrorOf(this.#options.api.decodeResponse(command, outcome.response), command);
@@ -387,7 +391,6 @@ export class RegionCall<I, O> {
     if (rule.invalidates !== undefined) this.#options.regions.invalidate(region, rule.invalidates);
     if (rule.effect === "leader-once") this.#allowsInvalidRegion = true;
     const { replica, proxy } = target;
-    operation.backoffs.roundTripMs = this.#options.roundTripMs((proxy ?? replica).peer.store.address);
     await applyEffect(rule.effect, this.#options, {
       region,
       operation,

@@ -411,7 +411,10 @@ export class TransactionCore implements CommitContext {
         if (work?.hasLeftNoLock === true) return;
         await this.txn.forceOutcome(commit.options.primary, operation);
       });
-    if (work !== undefined && deadline?.isExpired() === true) {
+    // A commit gives up before its deadline if there is no time for another attempt.
+    const cause = commit.undeterminedError?.cause;
+    const hasGivenUp = deadline?.isExpired() === true || (TikvError.is(cause) && cause.retry === "call");
+    if (work !== undefined && hasGivenUp) {
       return resolve(
         work.abandonedWrites === 0 ? undefined : new Promise((done) => work.onWritesReturned = done),
       );

@@ -114,3 +114,22 @@ test("a slow response does not prevent a retry with less time", async () => {
     assert.equal(busy.hits, 1);
   });
 });
+
+test("a commit that has no time to retry a lost prewrite is resolved without delay", async () => {
+  await withDistantCluster("txn", async ({ cluster, client, sleep }) => {
+    await client.transaction((txn) => txn.put("first", "value"));
+    const checks = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.delay(0));
+    let undetermined = 0;
+    for (let callbackMs = 405; callbackMs < 700; callbackMs += 10) {
+      cluster.faults.add({ method: "KvPrewrite", times: 1 }, { type: "cut", isExecuted: true });
+      const outcome = await client.transaction(async (txn) => {
+        await sleep(callbackMs);
+        txn.put(`${callbackMs}`, "value");
+      }, { timeoutMs: 1_000, commit: "async" }).catch((error: unknown) => error);
+      if (outcome instanceof UndeterminedError) undetermined++;
+      await sleep(1_500);
+      assert.equal(checks.hits, undetermined, `${callbackMs}`);
+    }
+    assert.ok(undetermined > 0);
+  });
+});
