@@ -26,8 +26,10 @@ export class Limit {
   /** Set from an adoption until the latency meets the floor's target. */
   #adoption: Adoption | undefined;
   #isDraining = false;
-  /** When the latency last met the target, and the highest rate since then. */
-  readonly #met = { at: 0, rate: 0 };
+  /** When the latency last met the target. */
+  #metAt = 0;
+  /** The highest `rate` since the latency was last below the target, or since the last drain or adoption. */
+  #highestRate: number;
   /** Since when the latency has stayed the same. */
   readonly #level = { at: 0, latencyMs: 0 };
 
@@ -35,7 +37,7 @@ export class Limit {
     this.#estimator = estimator;
     this.#budget = budget;
     this.#otherLane = otherLane;
-    this.rate = estimator.rate;
+    this.rate = this.#highestRate = estimator.rate;
     this.#latencyMs = estimator.latencyMs;
     this.#restart(now);
   }
@@ -59,10 +61,10 @@ export class Limit {
     const provenRate = rate * Math.min(1, latencyMs / Math.min(this.#baseMs, this.#latencyMs));
     const decay = Math.exp(-intervalMs / budgetMs);
     this.rate = Math.max(provenRate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
-    this.#met.rate = Math.max(this.#met.rate, this.rate);
     if (latencyMs < Math.min(this.#baseMs * NOISE, budgetMs)) this.#adoption?.onBaseLatency(this.#estimator);
     this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
-    if (latencyMs < this.#targetMs * NOISE) {
+    this.#highestRate = Math.max(this.rate, latencyMs < this.#targetMs ? 0 : this.#highestRate);
+    if (this.#meetsTarget) {
       if (this.#adoptedMs <= floorMs) this.#adoption = undefined;
       this.#restart(now);
       return false;
@@ -81,11 +83,12 @@ export class Limit {
     const { floorMs, intervalMs } = this.#estimator;
     const { ms: budgetMs } = this.#budget;
     const hasAdopted = this.#adoptedMs > floorMs;
-    if (!isShedding || (!hasAdopted && now - this.#met.at <= budgetMs)) return;
+    if (!isShedding || (!hasAdopted && now - this.#metAt <= budgetMs)) return;
     const budgets = this.#adoption?.isConfirmed === true ? CONFIRMED_PERIOD_BUDGETS : DRAIN_PERIOD_BUDGETS;
     const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * budgets));
     if (wallNow % periodMs >= intervalMs) return;
     this.#adoptedMs = 0;
+    this.#highestRate = this.rate;
     this.#restart(now);
     this.#isDraining = true;
   }
@@ -110,6 +113,17 @@ export class Limit {
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }
 
+  /** Whether the window was so large that its square root hardly makes it grow. */
+  get #wasLarge(): boolean {
+    return this.#highestRate * this.#targetMs > MIN_OPEN_SIZE;
+  }
+
+  /** A latency slightly above the target is usual. However, one that is no queue keeps shrinking a large window. */
+  get #meetsTarget(): boolean {
+    const isShrinking = this.#wasLarge && (this.#isDraining || this.rate * NOISE < this.#highestRate);
+    return this.#estimator.latencyMs < this.#targetMs * (isShrinking ? 1 : NOISE);
+  }
+
   /** Whether a queue is draining, or a client that has joined is filling it and will soon yield too. */
   get #isChanging(): boolean {
     const latencyMs = this.#latencyMs;
@@ -120,8 +134,8 @@ export class Limit {
   get #hasYieldedInVain(): boolean {
     const { latencyMs, rate, sentAt } = this.#estimator;
     const hasWaited = (!this.#isChanging && sentAt > this.#level.at + DRAIN_ROUND_TRIPS * latencyMs) ||
-      sentAt > this.#met.at + MAX_YIELD_ROUND_TRIPS * latencyMs;
-    return hasWaited && (this.#isDraining || rate < this.#met.rate / 2);
+      sentAt > this.#metAt + MAX_YIELD_ROUND_TRIPS * latencyMs;
+    return hasWaited && (this.#isDraining || rate < this.#highestRate / 2);
   }
 
   #adopt(now: number): void {
@@ -129,16 +143,16 @@ export class Limit {
     const hasGrown = this.#adoptedMs > this.#estimator.floorMs;
     this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
-    // A large window would not regain what it has yielded before the next drain. A small one grows by its square root.
-    if (!hasGrown && this.#met.rate * this.#targetMs > MIN_OPEN_SIZE) this.rate = this.#met.rate;
-    (this.#adoption ??= new Adoption()).onAdopted(this.rate, this.#isDraining);
+    // A large window would not regain what it has yielded before the next drain.
+    if (!hasGrown && this.#wasLarge) this.rate = this.#highestRate;
+    this.#highestRate = this.rate;
+    (this.#adoption ??= new Adoption()).onAdopted(this.#estimator.rate, this.#isDraining);
     this.#restart(now);
   }
 
   #restart(now: number): void {
     this.#isDraining = false;
-    this.#met.at = now;
-    this.#met.rate = this.rate;
+    this.#metAt = now;
     this.#startLevel(now);
   }
 
