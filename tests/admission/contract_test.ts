@@ -58,6 +58,10 @@ const REGRESSIONS = [
   480115,
   // The heartbeats of the waiting commits took the whole store.
   490298,
+  // A "high" call was rejected because of the latency of a queue that a new limit had already drained.
+  550277,
+  1364,
+  5532,
 ];
 /** The rules that a scene still breaks at the start of its overload; see "Where it falls short" in the manual. */
 const KNOWN_MISSES: Record<number, number[]> = { 5: [4, 5], 10: [4, 5], 1120: [5] };

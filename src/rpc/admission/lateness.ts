@@ -148,8 +148,8 @@ export class Lateness {
 
   #estimateMs({ request: { command, operation }, rank, progress }: WaitingRequest): number {
     const { state } = this.#window;
-    const { latencyMs, baseMs, scaledMs, leastMs } = this.#estimator;
-    if (rank === RANKS.high) return state === "limited" ? latencyMs : 0;
+    const { baseMs, scaledMs, leastMs } = this.#estimator;
+    if (rank === RANKS.high) return state === "limited" ? leastMs : 0;
     if (state !== "limited") {
       return command.cost.writesData ? this.writeMs : state === "queued" ? scaledMs : 0;
     }
