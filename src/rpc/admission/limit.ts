@@ -113,14 +113,18 @@ export class Limit {
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }
 
-  /** Whether the window was so large that its square root hardly makes it grow. */
-  get #wasLarge(): boolean {
-    return this.#highestRate * this.#targetMs > MIN_OPEN_SIZE;
+  /**
+   * Whether the limit must defend its highest rate. A small window regains it by its square root, and that of a store
+   * which serves far out of order may have been a brief peak.
+   */
+  get #defendsRate(): boolean {
+    const { latencyMs, jitterMs } = this.#estimator;
+    return this.#highestRate * this.#targetMs > MIN_OPEN_SIZE && jitterMs < latencyMs / 2;
   }
 
   /** A latency slightly above the target is usual. However, one that is no queue keeps shrinking a large window. */
   get #meetsTarget(): boolean {
-    const isShrinking = this.#wasLarge && (this.#isDraining || this.rate * NOISE < this.#highestRate);
+    const isShrinking = this.#defendsRate && (this.#isDraining || this.rate * NOISE < this.#highestRate);
     return this.#estimator.latencyMs < this.#targetMs * (isShrinking ? 1 : NOISE);
   }
 
@@ -144,7 +148,7 @@ export class Limit {
     this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
     // A large window would not regain what it has yielded before the next drain.
-    if (!hasGrown && this.#wasLarge) this.rate = this.#highestRate;
+    if (!hasGrown && this.#defendsRate) this.rate = this.#highestRate;
     this.#highestRate = this.rate;
     (this.#adoption ??= new Adoption()).onAdopted(this.#estimator.rate, this.#isDraining);
     this.#restart(now);
