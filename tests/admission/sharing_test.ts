@@ -10,7 +10,7 @@ import { Draw, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
 
-for (let seed = 1; seed <= 6; seed++) {
+for (let seed = 1; seed <= 32; seed++) {
   test(`raw reads leave transactions half of an equal share (seed ${seed})`, SLOW, async () => {
     const draw = new Draw(seed);
     const timeoutMs = draw.log(600, 3_000);
@@ -28,7 +28,9 @@ for (let seed = 1; seed <= 6; seed++) {
     const share = countOkInSecondHalf(calls, load.to) * requests / 4 / perTimeout;
     assert.ok(share >= 1 / 4, `${share}`);
   });
+}
 
+for (let seed = 1; seed <= 6; seed++) {
   test(
     `"high" transactions with little time survive the start of a "low" job (seed ${seed})`,
     SLOW,

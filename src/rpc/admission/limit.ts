@@ -81,7 +81,7 @@ export class Limit {
    */
   drainIfDue(isShedding: boolean, now: number, wallNow: number): void {
     const { floorMs, intervalMs } = this.#estimator;
-    const { ms: budgetMs } = this.#budget;
+    const budgetMs = this.#sharedBudgetMs;
     const hasAdopted = this.#adoptedMs > floorMs;
     if (!isShedding || (!hasAdopted && now - this.#metAt <= budgetMs)) return;
     const budgets = this.#adoption?.isConfirmed === true ? CONFIRMED_PERIOD_BUDGETS : DRAIN_PERIOD_BUDGETS;
@@ -91,6 +91,11 @@ export class Limit {
     this.#highestRate = this.rate;
     this.#restart(now);
     this.#isDraining = true;
+  }
+
+  /** The two lanes of a store must aim at the same queue, and drain it together. */
+  get #sharedBudgetMs(): number {
+    return Math.min(this.#budget.ms, this.#otherLane.budgetMs);
   }
 
   /** The latency that this limit does not try to remove. */
@@ -108,7 +113,7 @@ export class Limit {
       this.#estimator.slowLinkMs,
       this.#otherLane.queueMs,
     );
-    const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(Math.min(budgetMs, this.#otherLane.budgetMs));
+    const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(this.#sharedBudgetMs);
     const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
     return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
   }
