@@ -264,10 +264,6 @@ export class RegionCall<I, O> {
       durationMs,
       isError: "error" in outcome,
     });
-    const { backoffs, deadline } = this.#args.operation;
-    const { address } = (target.proxy ?? target.replica).peer.store;
-    // A call that fails at once on a distant store may still have time for a nearer one.
-    backoffs.roundTripMs = Math.min(this.#options.roundTripMs(address), deadline.elapsedMs());
     if ("error" in outcome) return await this.#onSendError(target, outcome.error);
     const { command } = this.#args.request;
     const error = regionErrorOf(this.#options.api.decodeResponse(command, outcome.response), command);
@@ -298,6 +294,7 @@ export class RegionCall<I, O> {
       return await this.#onClusterMismatch(target, error);
     }
     if (classifySendError(error) === "fatal") throw error;
+    this.#reserveRoundTrip(target);
     if (isCancelledByPeer(error) && error.connection !== undefined) {
       this.#options.client.closeAddress(error.connection.address, error.connection.version);
     }
@@ -343,6 +340,14 @@ export class RegionCall<I, O> {
     regions.invalidate(region, "store-not-found");
     this.#emitRetry("storeNotMatch", target);
     return { reason: "storeNotMatch", next: "relocate", cause, backedOff: false, hasRegions: false };
+  }
+
+  /** Makes the backoffs leave time for the response to a retry. */
+  #reserveRoundTrip({ proxy, replica }: ReplicaTarget): void {
+    const { backoffs, deadline } = this.#args.operation;
+    const roundTripMs = this.#options.roundTripMs((proxy ?? replica).peer.store.address);
+    // A call that fails at once on a distant store may still have time for a nearer one.
+    backoffs.roundTripMs = Math.min(roundTripMs, deadline.elapsedMs());
   }
 
   async #probe(target: ReplicaTarget): Promise<void> {
@@ -391,6 +396,7 @@ export class RegionCall<I, O> {
     if (rule.invalidates !== undefined) this.#options.regions.invalidate(region, rule.invalidates);
     if (rule.effect === "leader-once") this.#allowsInvalidRegion = true;
     const { replica, proxy } = target;
+    this.#reserveRoundTrip(target);
     await applyEffect(rule.effect, this.#options, {
       region,
       operation,
