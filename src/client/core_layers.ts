@@ -372,7 +372,7 @@ function createCoreLayers(core: PdCore, options: ConnectedOptions): CoreLayers {
       onUse: () => useMode("txn"),
       shared: sharedByKeyspace(),
       pipelining: options.pipelining,
-      starts: settings.admissionControl ? admission.starts : undefined,
+      admission: settings.admissionControl ? admission : undefined,
     });
     return { layers, routing, pd: txnPd };
   };

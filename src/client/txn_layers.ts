@@ -9,6 +9,7 @@ import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import type { Settings } from "../config/settings.ts";
+import { MAX_BACKGROUND_TASKS } from "../txn/background.ts";
 import { ClientContention } from "../txn/contention/client_contention.ts";
 import { ContendedKeys } from "../txn/contention/contended_keys.ts";
 import { Latches } from "../txn/commit/latches.ts";
@@ -19,7 +20,7 @@ import { SafeTsCache, type SafeTsOptions, StaleTsProvider } from "../txn/snapsho
 import type { TransactionsDependencies } from "../txn/transactions.ts";
 import type { TxnCoreLayers } from "../admin/context.ts";
 import type { CallQueue } from "../rpc/admission/call_queue.ts";
-import type { StartQueue } from "../rpc/admission/start_queue.ts";
+import type { Admission } from "../rpc/admission/admission.ts";
 import { createRegionSplitter } from "../admin/region_splitter.ts";
 
 /** Queries the stores' safe timestamps. */
@@ -40,7 +41,7 @@ export function createTxnLayers(
     onUse,
     shared,
     pipelining,
-    starts,
+    admission,
   }: {
     readonly settings: Settings;
     readonly pd: PdService;
@@ -51,7 +52,7 @@ export function createTxnLayers(
     readonly running: InFlightCalls;
     readonly limiter: BurstLimiter;
     readonly callQueue: CallQueue;
-    readonly starts: StartQueue | undefined;
+    readonly admission: Pick<Admission, "starts" | "isCleanupUrgent"> | undefined;
     readonly onUse: () => void;
     readonly shared: SharedSafePoint;
     readonly pipelining: TransactionsDependencies["pipelining"];
@@ -69,6 +70,8 @@ export function createTxnLayers(
       cause,
     });
   }, running.idleDetector);
+  // The other half is for the transactions whose prewrites are in flight.
+  if (admission !== undefined) admission.isCleanupUrgent = () => background.size >= MAX_BACKGROUND_TASKS / 2;
   const safePoint = new SafePointCache({
     load: (operation) => pd.txnSafePoint(operation),
     shared,
@@ -87,7 +90,7 @@ export function createTxnLayers(
       closing,
       running,
       limiter,
-      starts,
+      starts: admission?.starts,
       callQueue,
       onUse,
       oracle: clock,

@@ -64,4 +64,4 @@ const OPERATION_NAMES: Readonly<Record<BackgroundTask["kind"], string>> = {
  * Bounds memory when tasks pile up behind a hung store; a busy client stays well below it. (client-go's pool
  * of 128 workers only reuses goroutines and rejects no work.)
  */
-const MAX_BACKGROUND_TASKS = 4_096;
+export const MAX_BACKGROUND_TASKS = 4_096;

@@ -160,7 +160,14 @@ test("the flows adopt a latency that changes in every interval", () => {
 
 test("a base that rises from the start settles at its lowest value", () => {
   const { estimator, window } = windowWith(0);
-  const backlog = { demand: 0, pending: 0, isShedding: false, hasRejected: false, isLivelocked: false };
+  const backlog = {
+    demand: 0,
+    cleanup: 0,
+    pending: 0,
+    isShedding: false,
+    hasRejected: false,
+    isLivelocked: false,
+  };
   for (let ms = 300; ms < 900; ms += 50) {
     Object.assign(estimator, { latencyMs: ms, baseMs: ms, intervalMs: 50 });
     window.onInterval({ ...backlog, roundTrips: 1 }, ms);
@@ -170,7 +177,14 @@ test("a base that rises from the start settles at its lowest value", () => {
 
 test("the first calls of many callers do not count as a sustained rate", () => {
   const { estimator, estimator: { arrivals }, window } = windowWith(0);
-  const backlog = { demand: 0, isShedding: false, hasRejected: false, isLivelocked: false, roundTrips: 1 };
+  const backlog = {
+    demand: 0,
+    cleanup: 0,
+    isShedding: false,
+    hasRejected: false,
+    isLivelocked: false,
+    roundTrips: 1,
+  };
   let now = 0;
   const arrive = (calls: number): void => {
     arrivals.onRequest(2_000, now);

@@ -16,6 +16,8 @@ export class Admission {
   readonly starts: StartQueue;
   /** The stores that the client knows of, including those that it has sent nothing. */
   knownStores: { readonly size: number } | undefined;
+  /** See `LaneDeps`. It is set when the client first uses transactions. */
+  isCleanupUrgent: (() => boolean) | undefined;
   readonly #deps: LaneDeps;
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
@@ -30,6 +32,7 @@ export class Admission {
       ...deps,
       onTransaction: () => this.starts.onAdmitted(),
       succeededTransactions: () => this.starts.successes,
+      isCleanupUrgent: () => this.isCleanupUrgent?.() === true,
       waitingBefore: (lane) => this.#shareOf(lane, this.callQueue.queue.length, this.starts.queue.length),
       rejectionsBefore: (lane) =>
         this.#shareOf(lane, this.callQueue.queue.totalRejections, this.starts.queue.totalRejections),

@@ -2,7 +2,7 @@
 // How long an open window holds a burst for its first responses. See `docs/contributing/admission.md`.
 
 import type { Estimator } from "./estimator.ts";
-import { isQueued, MAX_GROWTH, MIN_OPEN_SIZE, NEGLIGIBLE } from "./thresholds.ts";
+import { MAX_GROWTH, MIN_OPEN_SIZE, NEGLIGIBLE, NOISE } from "./thresholds.ts";
 
 export interface Burst {
   /** The size of the window. */
@@ -26,11 +26,11 @@ export function burstSendAt(
   const riskedSize = hasResponded ? 0 : Math.min(floorMs * USUAL_RATE, budgetMs * LOWEST_RATE);
   // Even one at a time, a fast store serves this many in a small part of the budget.
   const serialSize = latencyMs > 0 ? Math.sqrt(budgetMs / latencyMs) : 0;
-  // The base may have followed the start of a queue. Doubling the proven size would then exceed the budget.
-  const isPaced = hasResponded && isQueued(latencyMs, floorMs, budgetMs) &&
-    latencyMs * PACED_ROUND_TRIPS < timeLeftMs;
+  // The first responses can prove a size that fills the budget before they show a queue, so time must not double it.
+  const followsResponses = hasResponded && latencyMs * PACED_ROUND_TRIPS < timeLeftMs;
+  const isPaced = followsResponses && latencyMs > floorMs * NOISE;
   const size = Math.max(
-    isPaced ? provenSize / MAX_GROWTH : provenSize,
+    followsResponses ? provenSize / MAX_GROWTH : provenSize,
     MIN_OPEN_SIZE,
     riskedSize,
     serialSize,

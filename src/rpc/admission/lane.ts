@@ -36,6 +36,8 @@ export interface LaneDeps extends QueueDeps {
   readonly onTransaction: () => void;
   /** How many `client.transaction()` calls have succeeded, on any store. */
   readonly succeededTransactions: () => number;
+  /** Whether so many background tasks are pending that the client may soon skip new ones. */
+  readonly isCleanupUrgent: () => boolean;
   /** The part of the length, the demand and the rejections of the call queue and the start queue that a lane can expect. */
   readonly waitingBefore: (lane: Lane) => number;
   readonly demandBefore: (lane: Lane, now: number) => number;
@@ -159,6 +161,11 @@ export class Lane implements Outlet<WaitingRequest> {
 
   nextPassAt(waiter: WaitingRequest, waitingSince: number, now: number): number {
     if (this.lateness.isFutile(waiter, this.queue.isShedding, now)) return Infinity;
+    // The holder of the lock may be in the queue.
+    const mayBeBlocked = 2 * this.#lockRequests > this.estimator.inFlight;
+    if (!mayBeBlocked && this.lateness.lacksMargin(waiter, this.#alternatives, this.queue, now)) {
+      return Infinity;
+    }
     // A waiter with a long timeout, such as a background commit, also delays those behind it.
     const { request, queuedAt, expiresAt } = this.queue.mostUrgent ?? waiter;
     const timeLeftMs = Math.min(
@@ -166,12 +173,9 @@ export class Lane implements Outlet<WaitingRequest> {
       expiresAt - queuedAt,
     );
     const at = this.window.nextSendAt(waiter, waitingSince, timeLeftMs);
-    // The holder of the lock may be in the queue.
-    const mayBeBlocked = at === Infinity &&
-      2 * this.#lockRequests > this.estimator.inFlight;
     return Math.min(
       at,
-      mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : Infinity,
+      at === Infinity && mayBeBlocked ? this.window.nextSendBesideLockWaitsAt() : Infinity,
       this.lateness.lastChanceAt(waiter, this.queue.length),
     );
   }
@@ -192,9 +196,7 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   neededMs(waiter: WaitingRequest): number {
-    const { queue } = this;
-    const others = Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1);
-    return this.lateness.neededMs(waiter, others + this.#deps.waitingBefore(this), queue);
+    return this.lateness.neededMs(waiter, this.#alternatives, this.queue);
   }
 
   /** Keeps commits from using up the time of more important calls, or of the other transactions of their burst. */
@@ -202,13 +204,15 @@ export class Lane implements Outlet<WaitingRequest> {
     // Calls of higher priority go first, unless they are an overload that would keep the locks in place.
     const ahead = this.queue.lengthUpTo(other.rank) - this.queue.lengthUpTo(RANKS.endsLocks);
     if (other.rank < rankOf(request.priority) && ahead <= Math.max(1, this.window.size)) return true;
-    if (this.#mayHaveContention || !request.command.cost.endsLocks) return false;
+    if (this.#mayHaveContention || !request.command.cost.endsLocks || this.#deps.isCleanupUrgent()) {
+      return false;
+    }
     if (other.rank > rankOf(request.priority) || other.expiresAt >= expiresAt) return false;
     if (other.progress !== "none" && other.flow.writesData && other.queuedAt < queuedAt) return true;
     if (request.operation.work.isTransaction) return false;
-    // A lasting overload always has older calls, behind which the commits would pile up.
-    return !this.queue.isShedding && other.startedAt < queuedAt &&
-      other.expiresAt < queuedAt + request.attemptTimeoutMs;
+    // Postponed rollbacks would make room for more transactions that another store rejects, and so for more rollbacks.
+    if (this.queue.isShedding && !request.command.cost.writesData) return false;
+    return other.startedAt < queuedAt && other.expiresAt < queuedAt + request.attemptTimeoutMs;
   }
 
   pass(waiter: WaitingRequest, now: number): void {
@@ -233,6 +237,12 @@ export class Lane implements Outlet<WaitingRequest> {
     return this.estimator.inFlight + this.queue.length + this.#deps.waitingBefore(this);
   }
 
+  /** How many other calls could use the place of a waiter. */
+  get #alternatives(): number {
+    const { queue } = this;
+    return Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1) + this.#deps.waitingBefore(this);
+  }
+
   #startBacklog(): void {
     const { window, queue } = this;
     const { clock } = this.#deps;
@@ -250,7 +260,8 @@ export class Lane implements Outlet<WaitingRequest> {
     const { queue } = this;
     const rejections = queue.totalRejections + this.#deps.rejectionsBefore(this);
     if (queue.length === 0 && !queue.hasRejected(now)) this.#excess.restart(rejections, now);
-    this.#excess.onWait(this.#pending + 1, rejections, now);
+    // The background commits of a burst would make it look like a lasting overload.
+    this.#excess.onWait(this.#pending - queue.lengthUpTo(RANKS.endsLocks) + 1, rejections, now);
   }
 
   #attemptOf({ command, priority, operation, attemptTimeoutMs, regionId }: AdmissionRequest): Attempt {
@@ -309,7 +320,8 @@ export class Lane implements Outlet<WaitingRequest> {
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
       if (this.other !== undefined) window.otherLane.observe(this.other, estimator, window.budget.ms, now);
       if (window.state !== "limited") estimator.rate *= window.otherLane.shareGrowth(permit, pending);
-      window.onInterval({ demand, pending, isShedding, hasRejected, isLivelocked, roundTrips }, now);
+      const cleanup = queue.lengthUpTo(RANKS.endsLocks);
+      window.onInterval({ demand, pending, cleanup, isShedding, hasRejected, isLivelocked, roundTrips }, now);
     }
     window.onServed(permit, now);
   }

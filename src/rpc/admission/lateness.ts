@@ -77,6 +77,7 @@ export class Lateness {
     // While all waiters can be served, rejecting a read makes room for no other call.
     if (!isShedding && !waiter.flow.writesData) return Math.min(ms, this.#likelyMs(waiter, meanRoundTrips));
     const likelyMs = this.#likelyMs(waiter, roundTrips);
+    if (isBacklogFinite && mayWaitForMargin(waiter)) return Math.min(ms, likelyMs);
     // A margin costs nothing only while other calls keep the store busy. Beyond that, it would reject a whole burst.
     const marginMs = alternatives / this.#estimator.rate;
     if (!isShedding || !isBacklogFinite) return Math.min(ms, likelyMs + marginMs);
@@ -105,6 +106,30 @@ export class Lateness {
     const leftMs = waiter.expiresAt - now;
     return (waiter.writesData && this.#hasTooManyWrites(waiter.flow, leftMs)) ||
       leftMs < this.#futileMs(waiter, isShedding);
+  }
+
+  /**
+   * Whether a write must wait until fewer requests are in flight. A `queued` window and a finite backlog reject it only
+   * if it is late without a margin, but an estimate that is slightly too low would make it undetermined. The margin
+   * shrinks with the requests in flight, so holding it does not leave the store idle.
+   * @param alternatives see `neededMs()`
+   */
+  lacksMargin(
+    waiter: WaitingRequest,
+    alternatives: number,
+    { isBacklogFinite }: QueueState,
+    now: number,
+  ): boolean {
+    const { startedAt, expiresAt } = waiter;
+    const { state, budget } = this.#window;
+    if ((state !== "queued" && !isBacklogFinite) || !mayWaitForMargin(waiter)) return false;
+    const { inFlight, baseMs, scaledMs } = this.#estimator;
+    if (inFlight < MIN_OVERLOAD_REQUESTS || expiresAt - startedAt < budget.ms) return false;
+    const margin = Math.min(WRITE_MARGIN, 1 + alternatives / (inFlight + 1));
+    const neededMs = state === "queued"
+      ? baseMs + (scaledMs - baseMs) * margin
+      : Math.max(baseMs, this.#likelyMs(waiter, 1)) * margin;
+    return expiresAt - now < neededMs;
   }
 
   /** A call with less than the budget is sent, because holding it would only block the queue. */
@@ -162,12 +187,17 @@ export class Lateness {
   }
 }
 
+/** A write that ends locks or has a high priority would also hold back every rank behind it. */
+function mayWaitForMargin({ writesData, rank }: WaitingRequest): boolean {
+  return writesData && rank > RANKS.high;
+}
+
 /** The round trips that follow a request, if its transaction has `total` of them. */
 function laterRoundTrips({ work }: Operation, total: number): number {
   return work.isTransaction ? Math.max(0, total - work.roundTrips) : 0;
 }
 
-/** Under a limit, a write is sent only with this many times the expected queueing delay left. */
+/** A write should have this many times the expected queueing delay left. */
 const WRITE_MARGIN = 1.3;
 /** A `queued` window may exceed its size by this factor, which can raise the latency as much. */
 const OVERSHOOT = 1.5;

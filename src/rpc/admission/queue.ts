@@ -246,7 +246,9 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   #firstFrom(highestRank: number): W | undefined {
     for (let index = highestRank; index <= RANKS.low; index++) {
       const rank = this.#ranks[index];
-      const waiter = this.isShedding || rank?.hasChosenWork === true
+      // Every lock must be ended, so choosing among those waiters would only keep the oldest locks in place.
+      const isChoosing = index !== RANKS.endsLocks && (this.isShedding || rank?.hasChosenWork === true);
+      const waiter = isChoosing
         ? rank?.mostPromising(this.isBacklogFinite, this.#dispatchedAt)
         : rank?.mostUrgent;
       if (waiter !== undefined) return waiter;

@@ -88,7 +88,6 @@ export class Rank<W extends Waiter> {
    * requests, so long work could otherwise take the whole store.
    */
   #turnsBefore(first: W, call: W, now: number): number {
-    if (call.rank === RANKS.endsLocks) return 0;
     if (outlasts(first, call)) return canWaitFor(first, call, now) ? TURNS_PER_ROUND - 1 : 0;
     if (!call.writesData || first.writesData) return 0;
     // The writes of an import are the longer work, until they run out of time.

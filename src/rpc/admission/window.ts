@@ -37,6 +37,8 @@ export interface Backlog {
   readonly demand: number;
   /** Those that wait, together with those in flight. */
   readonly pending: number;
+  /** The waiters that end or extend locks. On a plateau, they get no room of their own ahead of later requests. */
+  readonly cleanup: number;
   readonly isShedding: boolean;
   readonly hasRejected: boolean;
   /** See `Livelock`. */
@@ -235,7 +237,7 @@ export class Window {
     const grown = Math.min(rate * this.#allowedMs(), Math.max(load * MAX_GROWTH, MIN_OPEN_SIZE));
     this.size = Math.max(
       grown,
-      isBounded ? backlog.pending * NOISE : 0,
+      isBounded ? (backlog.pending - backlog.cleanup) * NOISE : 0,
       this.#isCongested() ? 0 : usualRate * this.#allowedMs(),
       MIN_OVERLOAD_REQUESTS,
     );
