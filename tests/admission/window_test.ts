@@ -163,6 +163,7 @@ test("a base that rises from the start settles at its lowest value", () => {
   const backlog = {
     demand: 0,
     cleanup: 0,
+    isLate: false,
     pending: 0,
     isShedding: false,
     hasRejected: false,
@@ -180,6 +181,7 @@ test("the first calls of many callers do not count as a sustained rate", () => {
   const backlog = {
     demand: 0,
     cleanup: 0,
+    isLate: false,
     isShedding: false,
     hasRejected: false,
     isLivelocked: false,

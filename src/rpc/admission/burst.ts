@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// How long an open window holds a burst for its first responses. See `docs/contributing/admission.md`.
+// How long a burst waits for responses. See `docs/contributing/admission.md`.
 
 import type { Estimator } from "./estimator.ts";
-import { MAX_GROWTH, MIN_OPEN_SIZE, NEGLIGIBLE, NOISE } from "./thresholds.ts";
+import type { Flow } from "./flow.ts";
+import { HEADROOM, MAX_GROWTH, MIN_OPEN_SIZE, NEGLIGIBLE, NOISE, SILENT_SHARE } from "./thresholds.ts";
 
 export interface Burst {
   /** The size of the window. */
@@ -15,7 +16,7 @@ export interface Burst {
   readonly timeLeftMs: number;
 }
 
-/** Returns when the next request is sent if no response arrives before. */
+/** Returns when an open window sends the next request if no response arrives before. */
 export function burstSendAt(
   { inFlight, latencyMs, floorMs, respondedAt, distanceMs }: Estimator,
   { provenSize, openedAt, budgetMs, waitingSince, timeLeftMs }: Burst,
@@ -23,7 +24,7 @@ export function burstSendAt(
   const hasResponded = waitingSince < respondedAt;
   // Waiting costs a round trip, so a more distant client risks more. A latency above the floor may be a queue, which is
   // no reason to send more. Once the burst has waited for a response, the responses decide.
-  const riskedSize = hasResponded ? 0 : Math.min(floorMs * USUAL_RATE, budgetMs * LOWEST_RATE);
+  const riskedSize = hasResponded ? 0 : riskedSizeOf(floorMs, budgetMs);
   // Even one at a time, a fast store serves this many in a small part of the budget.
   const serialSize = latencyMs > 0 ? Math.sqrt(budgetMs / latencyMs) : 0;
   // The first responses can prove a size that fills the budget before they show a queue, so time must not double it.
@@ -37,13 +38,37 @@ export function burstSendAt(
   );
   // A paced request has already waited for a round trip.
   if (inFlight < Math.max(size, provenSize * (1 - latencyMs / timeLeftMs))) return -Infinity;
-  const waitMs = Math.ceil(Math.log2((inFlight + 1) / size)) * timeLeftMs * NEGLIGIBLE;
+  const waitMs = doublings(size, inFlight) * timeLeftMs * NEGLIGIBLE;
   const since = Math.max(waitingSince, openedAt);
   if (isPaced) return Math.min(Math.max(since, respondedAt), since + PACED_ROUND_TRIPS * latencyMs) + waitMs;
   // A wait that ends before the first response can arrive protects nothing.
   return waitMs < (latencyMs || distanceMs()) ? -Infinity : since + waitMs;
 }
 
+/**
+ * Returns when a flow has room for another attempt if no response arrives before. Only its own responses count, because
+ * the fast reads of transactions can prove a window in which their writes time out.
+ */
+export function attemptSendAt(flow: Flow, attemptTimeoutMs: number, distanceMs: number): number {
+  const { inFlight, ownRate, provenRate, latencyMs } = flow;
+  const allowedMs = Math.max(attemptTimeoutMs * ATTEMPT_SHARE, latencyMs * HEADROOM);
+  const provenSize = Math.max(ownRate, provenRate) * allowedMs;
+  if (inFlight < Math.max(provenSize, riskedSizeOf(distanceMs, attemptTimeoutMs))) return -Infinity;
+  // The requests in flight may all be those of a slow region.
+  return flow.waitingSince + doublings(MIN_OPEN_SIZE, inFlight) * attemptTimeoutMs * SILENT_SHARE;
+}
+
+function riskedSizeOf(roundTripMs: number, budgetMs: number): number {
+  return Math.min(roundTripMs * USUAL_RATE, budgetMs * LOWEST_RATE);
+}
+
+/** How often a size must double to have room for one more request. */
+function doublings(size: number, inFlight: number): number {
+  return Math.ceil(Math.log2((inFlight + 1) / size));
+}
+
+/** The part of an attempt's timeout that the queue may take while the call has time to wait. */
+const ATTEMPT_SHARE = 0.6;
 /** Responses pace a burst that has time for this many round trips. */
 const PACED_ROUND_TRIPS = 3;
 /** Requests per millisecond. */

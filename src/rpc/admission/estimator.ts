@@ -74,13 +74,17 @@ export class Estimator {
 
   /** Like `expectedMs`, which is too high if much of the latency is base and does not grow with the load. */
   get scaledMs(): number {
-    const queueMs = (this.latencyMs - this.baseMs) * (this.inFlight + 1) / this.load;
-    return Math.min(this.expectedMs, this.baseMs + queueMs);
+    return Math.min(this.expectedMs, this.latencyAt(this.inFlight + 1));
   }
 
   /** The lower of the latest latency and `expectedMs`. */
   get leastMs(): number {
     return Math.min(this.latencyMs, this.expectedMs);
+  }
+
+  /** The latency at another load, if only the part above the base grows with it. */
+  latencyAt(load: number): number {
+    return this.baseMs + (this.latencyMs - this.baseMs) * load / this.load;
   }
 
   /** TiKV queues reads apart from writes, and by priority. Writes of data wait for Raft, and most locks do not. */

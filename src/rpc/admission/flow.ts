@@ -3,6 +3,7 @@
 
 import { BaseLatency, type Measurement } from "./base_latency.ts";
 import { Peaks } from "./peaks.ts";
+import { MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 
 /**
  * TiKV serves a queue only roughly in order: under load, a new request can overtake hundreds of others. A request
@@ -33,6 +34,10 @@ export class Flow implements Measurement {
   /** The load of the request that was served last, and the part of that load that was served before it. */
   lastLoad = 0;
   provenLoad = 0;
+  /** The rate at which this flow was served while that request was in flight. */
+  provenRate = 0;
+  /** The lowest latency since a request was last sent with few others. The base can include this flow's own queue. */
+  lightMs = 0;
   /**
    * The range of the latencies of requests that are sent together. It is measured by how far they overtake each other,
    * so a queue that grows or drains adds nothing.
@@ -72,6 +77,11 @@ export class Flow implements Measurement {
     return this.totalServed === 0 ? 0 : Math.exp(this.#typicalLogMs);
   }
 
+  /** Since when it has had requests in flight without any being served. */
+  get waitingSince(): number {
+    return Math.max(this.#busySince, this.servedAt);
+  }
+
   /** Counts a request, and returns its sequence number. */
   onSent(now: number): number {
     if (this.inFlight === 0) this.#busySince = now;
@@ -98,6 +108,7 @@ export class Flow implements Measurement {
       this.#pauseEndedAt = now;
     }
     this.#measureJitter(sample, latencyMs);
+    if (flowLoad < MIN_OVERLOAD_REQUESTS || latencyMs < this.lightMs) this.lightMs = latencyMs;
     this.servedAt = now;
     this.served++;
     this.#latencySumMs += latencyMs;
@@ -106,6 +117,7 @@ export class Flow implements Measurement {
     const allowance = wasLimited || latencyMs < 2 * this.base.ms ? SLOW_ALLOWANCE : 1;
     const servedShare = (++this.totalServed - servedBefore) / flowLoad;
     this.provenLoad = load * Math.min(1, servedShare);
+    this.provenRate = flowLoad * Math.min(1, servedShare) / latencyMs;
     this.lastLoad = load * Math.min(1, servedShare * allowance);
     this.#loadSum += this.lastLoad;
     this.#ownLoadSum += this.lastLoad * (flowLoad / load);
@@ -147,7 +159,7 @@ export class Flow implements Measurement {
 
   /** How long its requests have waited without any being served. */
   waitedMs(now: number): number {
-    return this.inFlight === 0 ? 0 : now - Math.max(this.#busySince, this.servedAt);
+    return this.inFlight === 0 ? 0 : now - this.waitingSince;
   }
 
   /**

@@ -109,7 +109,8 @@ export class Lane implements Outlet<WaitingRequest> {
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData &&
       this.lateness.holdsWrite(attempt.flow, deadline.at - now);
-    const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now;
+    const hasRoom = queue.length === 0 && !isLate && window.nextSendAt(attempt, now, timeoutMs) <= now &&
+      this.lateness.attemptAt(request, attempt.flow, deadline.at) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
       (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(queueRankOf(request)), now));
     return maySend ? this.#admit(request, attempt, now) : undefined;
@@ -168,6 +169,8 @@ export class Lane implements Outlet<WaitingRequest> {
     }
     // A waiter with a long timeout, such as a background commit, also delays those behind it.
     const { request, queuedAt, expiresAt } = this.queue.mostUrgent ?? waiter;
+    const attemptAt = this.lateness.attemptAt(waiter.request, waiter.flow, expiresAt);
+    if (attemptAt > now) return attemptAt;
     const timeLeftMs = Math.min(
       this.#transactions.timeoutPerRoundTripMs(request.operation),
       expiresAt - queuedAt,
@@ -202,7 +205,7 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Keeps commits from using up the time of more important calls, or of the other transactions of their burst. */
   yieldsTo({ request, queuedAt, expiresAt }: WaitingRequest, other: WaitingRequest): boolean {
     // Calls of higher priority go first, unless they are an overload that would keep the locks in place.
-    const ahead = this.queue.lengthUpTo(other.rank) - this.queue.lengthUpTo(RANKS.endsLocks);
+    const ahead = this.queue.lengthUpTo(other.rank) - this.queue.cleanup;
     if (other.rank < rankOf(request.priority) && ahead <= Math.max(1, this.window.size)) return true;
     if (this.#mayHaveContention || !request.command.cost.endsLocks || this.#deps.isCleanupUrgent()) {
       return false;
@@ -240,7 +243,7 @@ export class Lane implements Outlet<WaitingRequest> {
   /** How many other calls could use the place of a waiter. */
   get #alternatives(): number {
     const { queue } = this;
-    return Math.max(0, queue.length - queue.lengthUpTo(RANKS.endsLocks) - 1) + this.#deps.waitingBefore(this);
+    return Math.max(0, queue.length - queue.cleanup - 1) + this.#deps.waitingBefore(this);
   }
 
   #startBacklog(): void {
@@ -261,7 +264,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const rejections = queue.totalRejections + this.#deps.rejectionsBefore(this);
     if (queue.length === 0 && !queue.hasRejected(now)) this.#excess.restart(rejections, now);
     // The background commits of a burst would make it look like a lasting overload.
-    this.#excess.onWait(this.#pending - queue.lengthUpTo(RANKS.endsLocks) + 1, rejections, now);
+    this.#excess.onWait(this.#pending - queue.cleanup + 1, rejections, now);
   }
 
   #attemptOf({ command, priority, operation, attemptTimeoutMs, regionId }: AdmissionRequest): Attempt {
@@ -320,8 +323,18 @@ export class Lane implements Outlet<WaitingRequest> {
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
       if (this.other !== undefined) window.otherLane.observe(this.other, estimator, window.budget.ms, now);
       if (window.state !== "limited") estimator.rate *= window.otherLane.shareGrowth(permit, pending);
-      const cleanup = queue.lengthUpTo(RANKS.endsLocks);
-      window.onInterval({ demand, pending, cleanup, isShedding, hasRejected, isLivelocked, roundTrips }, now);
+      const { cleanup, length, mostUrgent } = queue;
+      const isLate = now + this.drainMs(length - cleanup) > (mostUrgent?.expiresAt ?? Infinity);
+      window.onInterval({
+        demand,
+        pending,
+        cleanup,
+        isLate,
+        isShedding,
+        hasRejected,
+        isLivelocked,
+        roundTrips,
+      }, now);
     }
     window.onServed(permit, now);
   }

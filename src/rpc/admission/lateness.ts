@@ -2,16 +2,17 @@
 // How much time a request must have left to be worth sending. See `docs/contributing/admission.md`.
 
 import type { Operation } from "../../async/operation/operation.ts";
+import { attemptSendAt } from "./burst.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
-import type { WaitingRequest } from "./lane_request.ts";
+import { type AdmissionRequest, queueRankOf, type WaitingRequest } from "./lane_request.ts";
 import type { AdmissionQueue } from "./queue.ts";
 import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 import type { Window } from "./window.ts";
 
-type QueueState = Pick<AdmissionQueue<Waiter>, "isShedding" | "isBacklogFinite">;
+type QueueState = Pick<AdmissionQueue<Waiter>, "isShedding" | "isBacklogFinite" | "started">;
 
 export class Lateness {
   readonly #estimator: Estimator;
@@ -42,6 +43,26 @@ export class Lateness {
     return leftMs < this.writeMs || this.#hasTooManyWrites(flow, leftMs);
   }
 
+  /**
+   * When a request of a surge may be sent, unless a response makes room earlier. A window risks timeouts so that no call
+   * fails by waiting, which is needless while the call has time for all of its attempts.
+   * @param expiresAt the earliest deadline of this request and of those that wait behind it
+   */
+  attemptAt(request: AdmissionRequest, flow: Flow, expiresAt: number): number {
+    const { arrivals, distanceMs } = this.#estimator;
+    if (flow.inFlight < MIN_OPEN_SIZE || flow.hasLockWaits || !arrivals.isSurge) return -Infinity;
+    if (this.#window.state === "silent" || queueRankOf(request) <= RANKS.high) return -Infinity;
+    const { operation, attemptTimeoutMs } = request;
+    // Any number of requests can follow the read of a transaction.
+    if (flow.isRead && operation.existingWork?.isTransaction === true) return -Infinity;
+    if (isSlowToMeasure(flow.lightMs, attemptTimeoutMs)) return -Infinity;
+    const attempts = HEADROOM + laterRoundTrips(operation, this.#transactions.roundTrips());
+    return Math.min(
+      attemptSendAt(flow, attemptTimeoutMs, distanceMs()),
+      expiresAt - attemptTimeoutMs * attempts,
+    );
+  }
+
   /** The time that a transaction should have left when it sends its first request. */
   transactionMs(timeoutMs: number): number {
     if (this.#window.state !== "limited") return 0;
@@ -64,8 +85,9 @@ export class Lateness {
   #remainingMs(
     waiter: WaitingRequest,
     alternatives: number,
-    { isShedding, isBacklogFinite }: QueueState,
+    queue: QueueState,
   ): number {
+    const { isShedding, isBacklogFinite } = queue;
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
     const roundTrips = this.#transactions.roundTrips(waiter.request.operation.work.timeoutMs);
@@ -80,7 +102,9 @@ export class Lateness {
     if (isBacklogFinite && mayWaitForMargin(waiter)) return Math.min(ms, likelyMs);
     // A margin costs nothing only while other calls keep the store busy. Beyond that, it would reject a whole burst.
     const marginMs = alternatives / this.#estimator.rate;
-    if (!isShedding || !isBacklogFinite) return Math.min(ms, likelyMs + marginMs);
+    // So much started work is the result of a burst, and rejecting its writes would waste all of its reads.
+    const endsBurst = waiter.writesData && waiter.progress === "here" && queue.started > MIN_OPEN_SIZE;
+    if (!endsBurst && (!isShedding || !isBacklogFinite)) return Math.min(ms, likelyMs + marginMs);
     // The latest latency is that of the burst's first requests, and each call that it rejects is one fewer served.
     // However, the waiter with the least time goes first, so even a single read needs more than the base.
     const isSingleRead = waiter.flow.isRead && !waiter.request.operation.work.isTransaction;
@@ -156,6 +180,8 @@ export class Lateness {
   #hasTooManyWrites({ inFlight, share, ownRate }: Flow, leftMs: number): boolean {
     const { state, budget } = this.#window;
     if (state === "open" || state === "silent") return false;
+    const { floorMs, isSaturated } = this.#estimator;
+    if (state === "queued" && !isSaturated && isSlowToMeasure(floorMs, budget.ms)) return false;
     // Without a limit, a small change is more likely to be the peak of a varying latency.
     const hasMixChanged = inFlight > this.#estimator.inFlight * share * (state === "limited" ? 1 : HEADROOM);
     return hasMixChanged &&
@@ -192,12 +218,19 @@ function mayWaitForMargin({ writesData, rank }: WaitingRequest): boolean {
   return writesData && rank > RANKS.high;
 }
 
+/** Finding a flow's own rate takes several round trips, during which its other requests wait. */
+function isSlowToMeasure(roundTripMs: number, budgetMs: number): boolean {
+  return roundTripMs * MEASURED_ROUND_TRIPS > budgetMs;
+}
+
 /** The round trips that follow a request, if its transaction has `total` of them. */
-function laterRoundTrips({ work }: Operation, total: number): number {
-  return work.isTransaction ? Math.max(0, total - work.roundTrips) : 0;
+function laterRoundTrips({ existingWork: work }: Operation, total: number): number {
+  return work?.isTransaction === true ? Math.max(0, total - work.roundTrips) : 0;
 }
 
 /** A write should have this many times the expected queueing delay left. */
 const WRITE_MARGIN = 1.3;
+/** Requests wait for their flow's own rate only if the budget has room for this many round trips. */
+const MEASURED_ROUND_TRIPS = 8;
 /** A `queued` window may exceed its size by this factor, which can raise the latency as much. */
 const OVERSHOOT = 1.5;

@@ -30,8 +30,10 @@ export class Limit {
   #metAt = 0;
   /** The highest `rate` since the latency was last below the target, or since the last drain or adoption. */
   #highestRate: number;
-  /** Since when the latency has stayed the same. */
-  readonly #level = { at: 0, latencyMs: 0 };
+  /** Whether the store has since been saturated at a lower rate, as it is when writes follow cheap reads. */
+  #isRateOutdated = false;
+  /** Since when the latency has stayed the same, and the estimator's rate at that time. */
+  readonly #level = { at: 0, latencyMs: 0, rate: 0 };
 
   constructor(estimator: Estimator, budget: Budget, otherLane: OtherLane, now: number) {
     this.#estimator = estimator;
@@ -64,6 +66,8 @@ export class Limit {
     if (latencyMs < Math.min(this.#baseMs * NOISE, budgetMs)) this.#adoption?.onBaseLatency(this.#estimator);
     this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
     this.#highestRate = Math.max(this.rate, latencyMs < this.#targetMs ? 0 : this.#highestRate);
+    this.#isRateOutdated = this.rate < this.#highestRate &&
+      (this.#isRateOutdated || this.#isOwnQueueDraining);
     if (this.#meetsTarget) {
       if (this.#adoptedMs <= floorMs) this.#adoption = undefined;
       this.#restart(now);
@@ -139,6 +143,12 @@ export class Limit {
     return latencyMs * NOISE < this.#level.latencyMs || latencyMs > this.#level.latencyMs * HEADROOM;
   }
 
+  /** Whether sending less has lowered the latency, and has hardly lowered the rate. */
+  get #isOwnQueueDraining(): boolean {
+    const { latencyMs, rate } = this.#level;
+    return this.#latencyMs * NOISE < latencyMs && this.#estimator.rate * Math.sqrt(NOISE) > rate;
+  }
+
   /** Whether sending less has only cost throughput, so that the latency is not the client's own queue. */
   get #hasYieldedInVain(): boolean {
     const { latencyMs, rate, sentAt } = this.#estimator;
@@ -153,7 +163,7 @@ export class Limit {
     this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
     // A large window would not regain what it has yielded before the next drain.
-    if (!hasGrown && this.#defendsRate) this.rate = this.#highestRate;
+    if (!hasGrown && !this.#isRateOutdated && this.#defendsRate) this.rate = this.#highestRate;
     this.#highestRate = this.rate;
     (this.#adoption ??= new Adoption()).onAdopted(this.#estimator.rate, this.#isDraining);
     this.#restart(now);
@@ -168,6 +178,7 @@ export class Limit {
   #startLevel(now: number): void {
     this.#level.at = now;
     this.#level.latencyMs = this.#latencyMs;
+    this.#level.rate = this.#estimator.rate;
     this.#estimator.markBase();
   }
 }

@@ -98,6 +98,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     return this.#ranks.reduce((sum, { started }) => sum + started, 0);
   }
 
+  /** The waiters that end or extend locks. */
+  get cleanup(): number {
+    return this.lengthUpTo(RANKS.endsLocks);
+  }
+
   /** Calls `onTurn` once: without an error when the waiter has passed, and otherwise with one. */
   add(waiter: W, now: number, onTurn: (error?: TikvError) => void): void {
     if (this.length++ === 0) {

@@ -39,6 +39,8 @@ export interface Backlog {
   readonly pending: number;
   /** The waiters that end or extend locks. On a plateau, they get no room of their own ahead of later requests. */
   readonly cleanup: number;
+  /** Whether the most urgent waiter expires before a limited window can serve all of their calls. */
+  readonly isLate: boolean;
   readonly isShedding: boolean;
   readonly hasRejected: boolean;
   /** See `Livelock`. */
@@ -216,7 +218,10 @@ export class Window {
     if (backlog.hasRejected || this.#estimator.isSaturated || this.#limit?.trial.isEffective === true) {
       this.#plateau.interrupt(now);
     }
-    const isBounded = this.#isBounded(backlog, now);
+    // The rest of a job may fit into a whole budget, but no longer has that much time.
+    const isLate = backlog.isLate && this.#limit !== undefined && this.#hasQueue;
+    if (isLate && !isSteady) this.#excessAt = now;
+    const isBounded = !isLate && this.#isBounded(backlog, now);
     if (!isSteady && !isBounded) this.#detectExcess(backlog, now);
     this.#estimator.settleBase(state === "open" && !this.#hasQueue);
     if (!isBounded && this.#needsLimit(backlog, now)) {
@@ -253,8 +258,10 @@ export class Window {
 
   /** A backlog that has stopped growing needs no reserve, and is admitted unless it clearly exceeds the capacity. */
   #isBounded({ pending, roundTrips, isShedding }: Backlog, now: number): boolean {
-    return !isShedding && this.#plateau.isReached(this.budget.ms * roundTrips, now) &&
-      pending <= this.#capacity() / WRITE_SHARE;
+    if (isShedding || !this.#plateau.isReached(this.budget.ms * roundTrips, now)) return false;
+    // Behind the queue of other clients, the rate of the first requests shows only how few they were.
+    return pending <= this.#capacity() / WRITE_SHARE ||
+      (this.#hasQueue && this.#estimator.latencyAt(pending) < this.budget.ms);
   }
 
   /** The demand of one lane fits only because the other yields, so the two are limited together. */

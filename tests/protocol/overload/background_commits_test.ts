@@ -89,7 +89,7 @@ test("commits stop yielding before the client has to skip any", SLOW, async () =
     const client = await open({
       timeoutMs: 5_000,
       observe: (event) => {
-        if (event.type === "background" && !event.isError) finished++;
+        if (event.type === "background" && event.kind === "commit" && !event.isError) finished++;
       },
     });
     await cluster.split("m");

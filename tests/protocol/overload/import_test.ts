@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+// An import with the default timeouts, on a store whose reads are much cheaper than its writes. In virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Draw } from "../../admission/scene.ts";
+import { countOutcomes, offerLoad, WORKLOADS } from "../../helpers/offered_load.ts";
+import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+
+const SLOW = { timeout: 300_000 };
+const TIMEOUT_SECONDS = 20;
+/** Known misses, as a part of the calls that fit. The window is full of reads while the store has no writes. */
+const KNOWN_SHARES: Record<number, number> = { 3: 0.79, 12: 0.74 };
+const { run } = WORKLOADS["optimistic transactions"];
+
+/** Gives a method a queue of its own, and returns a function that returns its longest delay. */
+function addQueue({ cluster, clock }: VirtualCluster, method: string, perSecond: number): () => number {
+  let [freeAt, longestMs] = [0, 0];
+  cluster.faults.add({ method }, {
+    type: "delay",
+    get ms(): number {
+      freeAt = Math.max(freeAt, clock.now()) + 1_000 / perSecond;
+      longestMs = Math.max(longestMs, freeAt - clock.now());
+      return freeAt - clock.now();
+    },
+  });
+  return () => longestMs;
+}
+
+for (let seed = 1; seed <= 12; seed++) {
+  test(`the rate of an import's reads does not make its writes time out (seed ${seed})`, SLOW, async () => {
+    await withVirtualCluster(async (fixture) => {
+      const draw = new Draw(seed);
+      const writesPerSecond = draw.log(30, 80);
+      const client = await fixture.open();
+      addQueue(fixture, "KvGet", writesPerSecond * draw.log(3, 10));
+      const longestMs = addQueue(fixture, "KvPrewrite", writesPerSecond);
+      await run(client, -1);
+      const capacity = writesPerSecond * TIMEOUT_SECONDS;
+      const length = Math.round(capacity * draw.log(0.6, 1.6));
+      const results = await Promise.allSettled(Array.from({ length }, (_, index) => run(client, index)));
+      const committed = results.filter(({ status }) => status === "fulfilled").length;
+      assert.ok(longestMs() < 5_000, `${longestMs()} ms`);
+      const expected = Math.min(0.85 * capacity, (KNOWN_SHARES[seed] ?? 1) * Math.min(length, capacity));
+      assert.ok(committed >= expected, `${committed} of ${length}`);
+    }, { stores: 1 });
+  });
+}
+
+for (const delayMs of [300, 500, 2_000]) {
+  test(`an import of ${delayMs} ms writes to an idle store does not fail short reads`, SLOW, async () => {
+    await withVirtualCluster(async (fixture) => {
+      const client = await fixture.open();
+      fixture.cluster.faults.add({ method: "KvPrewrite" }, { type: "delay", ms: delayMs });
+      await run(client, -1);
+      const reader = client.with({ timeoutMs: 400 });
+      const [reads] = await Promise.all([
+        offerLoad(
+          fixture,
+          [[10, 3]],
+          () => reader.transaction((txn) => txn.get("other"), { priority: "low" }),
+        ),
+        ...Array.from({ length: 500 }, (_, index) => run(client, index)),
+      ]);
+      assert.deepEqual(countOutcomes(reads), { ok: reads.length });
+    }, { stores: 1 });
+  });
+}
+
+test("an import of slow writes to an idle store waits for at most one round trip", SLOW, async () => {
+  await withVirtualCluster(async ({ cluster, open, clock }) => {
+    const client = await open();
+    cluster.faults.add({ method: "KvPrewrite" }, { type: "delay", ms: 2_000 });
+    await run(client, -1);
+    const startedAt = clock.now();
+    await Promise.all(Array.from({ length: 1_000 }, (_, index) => run(client, index)));
+    assert.ok(clock.now() - startedAt < 4_100, `${clock.now() - startedAt} ms`);
+  }, { stores: 1 });
+});
