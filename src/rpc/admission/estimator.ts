@@ -82,6 +82,11 @@ export class Estimator {
     return Math.min(this.latencyMs, this.expectedMs);
   }
 
+  /** Whether it has had several kinds of requests, so that its rate depends on their mix. */
+  get isMixed(): boolean {
+    return this.#flows.filter((flow) => flow !== undefined).length > 1;
+  }
+
   /** The latency at another load, if only the part above the base grows with it. */
   latencyAt(load: number): number {
     return this.baseMs + (this.latencyMs - this.baseMs) * load / this.load;

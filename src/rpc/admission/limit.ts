@@ -67,7 +67,7 @@ export class Limit {
     this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
     this.#highestRate = Math.max(this.rate, latencyMs < this.#targetMs ? 0 : this.#highestRate);
     this.#isRateOutdated = this.rate < this.#highestRate &&
-      (this.#isRateOutdated || this.#isOwnQueueDraining);
+      (this.#isRateOutdated || (this.#isOwnQueueDraining && this.#estimator.isMixed));
     if (this.#meetsTarget) {
       if (this.#adoptedMs <= floorMs) this.#adoption = undefined;
       this.#restart(now);
