@@ -16,6 +16,17 @@ import { TransactionProfile } from "../../src/rpc/admission/transaction_profile.
 import { Window } from "../../src/rpc/admission/window.ts";
 import { KvGet, RawGet } from "../../src/rpc/commands/descriptors.ts";
 
+const NO_BACKLOG = {
+  demand: 0,
+  pending: 0,
+  cleanup: 0,
+  isLate: false,
+  isShedding: false,
+  hasRejected: false,
+  isLivelocked: false,
+  roundTrips: 1,
+};
+
 function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
   const estimator = new Estimator(() => 0, () => 0);
   const window = new Window(estimator, new ManualClock());
@@ -158,20 +169,32 @@ test("the flows adopt a latency that changes in every interval", () => {
   assert.ok(highestBaseMs >= 500, `${highestBaseMs}`);
 });
 
+for (const [name, latenciesMs] of [["stays the same", [700]], ["keeps changing", [650, 900]]] as const) {
+  test(`drains do not close a small window if its latency ${name}`, () => {
+    const { estimator, window } = windowWith(0);
+    Object.assign(estimator, { latencyMs: 700, rate: 0.05, intervalMs: 100 });
+    const limit = new Limit(estimator, window.budget, window.otherLane, 0);
+    const backlog = { ...NO_BACKLOG, pending: 1_000, isShedding: true, hasRejected: true };
+    const sizes: number[] = [];
+    for (let now = 100; now <= 60_000; now += 100) {
+      const latencyMs = latenciesMs[Math.floor(now / 500) % latenciesMs.length] ?? 0;
+      const rate = Math.min(0.05, (sizes.at(-7) ?? Infinity) / latencyMs);
+      Object.assign(estimator, { latencyMs, rate, sentAt: now - latencyMs });
+      limit.onInterval(now);
+      limit.drains.observe(backlog, latencyMs);
+      limit.drainIfDue(now, now);
+      sizes.push(Math.ceil(limit.size));
+    }
+    const closed = sizes.filter((size) => size <= 2).length / sizes.length;
+    assert.ok(closed < 0.4, `${closed}`);
+  });
+}
+
 test("a base that rises from the start settles at its lowest value", () => {
   const { estimator, window } = windowWith(0);
-  const backlog = {
-    demand: 0,
-    cleanup: 0,
-    isLate: false,
-    pending: 0,
-    isShedding: false,
-    hasRejected: false,
-    isLivelocked: false,
-  };
   for (let ms = 300; ms < 900; ms += 50) {
     Object.assign(estimator, { latencyMs: ms, baseMs: ms, intervalMs: 50 });
-    window.onInterval({ ...backlog, roundTrips: 1 }, ms);
+    window.onInterval(NO_BACKLOG, ms);
   }
   assert.equal(estimator.floorMs, 300);
 });

@@ -136,6 +136,8 @@ export class Estimator {
     const latencyMs = Math.max(now - sample.sentAt, MIN_LATENCY_MS);
     const { flow } = sample;
     flow.onServed(sample, latencyMs, sample.sentAt > this.limitedAt, now);
+    const isLight = sample.flowLoad < MIN_OVERLOAD_REQUESTS || !this.arrivals.isSurge;
+    if (isLight || latencyMs < flow.lightMs) flow.lightMs = latencyMs;
     this.inFlight -= flow.dropStragglers(flow, latencyMs, now) +
       (flow.lockFlow?.dropStragglers(flow, latencyMs, now) ?? 0);
     if (now - this.#startedAt < Math.max(this.latencyMs / INTERVALS_PER_ROUND_TRIP, MIN_INTERVAL_MS)) {

@@ -3,7 +3,6 @@
 
 import { BaseLatency, type Measurement } from "./base_latency.ts";
 import { Peaks } from "./peaks.ts";
-import { MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 
 /**
  * TiKV serves a queue only roughly in order: under load, a new request can overtake hundreds of others. A request
@@ -36,7 +35,7 @@ export class Flow implements Measurement {
   provenLoad = 0;
   /** The rate at which this flow was served while that request was in flight. */
   provenRate = 0;
-  /** The lowest latency since a request was last sent with few others. The base can include this flow's own queue. */
+  /** The lowest latency since its load was last small or usual. The base can include this flow's own queue. */
   lightMs = 0;
   /**
    * The range of the latencies of requests that are sent together. It is measured by how far they overtake each other,
@@ -108,7 +107,6 @@ export class Flow implements Measurement {
       this.#pauseEndedAt = now;
     }
     this.#measureJitter(sample, latencyMs);
-    if (flowLoad < MIN_OVERLOAD_REQUESTS || latencyMs < this.lightMs) this.lightMs = latencyMs;
     this.servedAt = now;
     this.served++;
     this.#latencySumMs += latencyMs;

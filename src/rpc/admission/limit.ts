@@ -2,8 +2,8 @@
 // The size of a limited window, and the check that the limit lowers the latency. An instance lasts for one overload.
 // See `docs/contributing/admission.md`.
 
-import { Adoption } from "./adoption.ts";
 import type { Budget } from "./budget.ts";
+import { DrainSchedule } from "./drain_schedule.ts";
 import type { Estimator } from "./estimator.ts";
 import type { OtherLane } from "./other_lane.ts";
 import { HEADROOM, MIN_OPEN_SIZE, NOISE } from "./thresholds.ts";
@@ -16,15 +16,14 @@ export class Limit {
   /** The maximum of the estimator's rate. It decays only while the latency exceeds the target. */
   rate: number;
   readonly trial: Trial = new Trial();
+  readonly drains: DrainSchedule = new DrainSchedule();
   readonly #estimator: Estimator;
   readonly #budget: Budget;
   readonly #otherLane: OtherLane;
-  /** The latency that yielding has not lowered. It is 0 until an adoption, and after the start of a drain. */
-  #adoptedMs = 0;
+  /** The latency that yielding has not lowered. A drain resets it to 0. */
+  #adoptedMs: number;
   /** The estimator's latency, without the changes that its jitter explains. */
   #latencyMs: number;
-  /** Set from an adoption until the latency meets the floor's target. */
-  #adoption: Adoption | undefined;
   #isDraining = false;
   /** When the latency last met the target. */
   #metAt = 0;
@@ -35,10 +34,11 @@ export class Limit {
   /** Since when the latency has stayed the same, and the estimator's rate at that time. */
   readonly #level = { at: 0, latencyMs: 0, rate: 0 };
 
-  constructor(estimator: Estimator, budget: Budget, otherLane: OtherLane, now: number) {
+  constructor(estimator: Estimator, budget: Budget, otherLane: OtherLane, now: number, adoptedMs = 0) {
     this.#estimator = estimator;
     this.#budget = budget;
     this.#otherLane = otherLane;
+    this.#adoptedMs = adoptedMs;
     this.rate = this.#highestRate = estimator.rate;
     this.#latencyMs = estimator.latencyMs;
     this.#restart(now);
@@ -63,13 +63,12 @@ export class Limit {
     const provenRate = rate * Math.min(1, latencyMs / Math.min(this.#baseMs, this.#latencyMs));
     const decay = Math.exp(-intervalMs / budgetMs);
     this.rate = Math.max(provenRate, latencyMs < this.#targetMs ? this.rate : this.rate * decay);
-    if (latencyMs < Math.min(this.#baseMs * NOISE, budgetMs)) this.#adoption?.onBaseLatency(this.#estimator);
     this.#adoptedMs = Math.min(this.#adoptedMs, this.#latencyMs);
     this.#highestRate = Math.max(this.rate, latencyMs < this.#targetMs ? 0 : this.#highestRate);
     this.#isRateOutdated = this.rate < this.#highestRate &&
       (this.#isRateOutdated || (this.#isOwnQueueDraining && this.#estimator.isMixed));
     if (this.#meetsTarget) {
-      if (this.#adoptedMs <= floorMs) this.#adoption = undefined;
+      if (this.#adoptedMs <= floorMs) this.drains.failures = 0;
       this.#restart(now);
       return false;
     }
@@ -78,19 +77,12 @@ export class Limit {
     return this.trial.hasFailed;
   }
 
-  /**
-   * Tests whether a latency above the floor's target is a queue, if calls fail with it. Clients that share a queue can
-   * find that out only by yielding together. The periods are therefore aligned to the wall clock, and are powers of
-   * two, so that different ones coincide.
-   */
-  drainIfDue(isShedding: boolean, now: number, wallNow: number): void {
+  /** Tests whether a latency above the floor's target is a queue. */
+  drainIfDue(now: number, wallNow: number): void {
     const { floorMs, intervalMs } = this.#estimator;
     const budgetMs = this.#sharedBudgetMs;
-    const hasAdopted = this.#adoptedMs > floorMs;
-    if (!isShedding || (!hasAdopted && now - this.#metAt <= budgetMs)) return;
-    const budgets = this.#adoption?.isConfirmed === true ? CONFIRMED_PERIOD_BUDGETS : DRAIN_PERIOD_BUDGETS;
-    const periodMs = 2 ** Math.ceil(Math.log2(budgetMs * budgets));
-    if (wallNow % periodMs >= intervalMs) return;
+    const isAboveTarget = this.#adoptedMs > floorMs || now - this.#metAt > budgetMs;
+    if (this.#isDraining || !isAboveTarget || !this.drains.isDue(budgetMs, intervalMs, wallNow)) return;
     this.#adoptedMs = 0;
     this.#highestRate = this.rate;
     this.#restart(now);
@@ -152,8 +144,9 @@ export class Limit {
   /** Whether sending less has only cost throughput, so that the latency is not the client's own queue. */
   get #hasYieldedInVain(): boolean {
     const { latencyMs, rate, sentAt } = this.#estimator;
+    const maxRoundTrips = this.#isDraining ? 2 * DRAIN_ROUND_TRIPS : MAX_YIELD_ROUND_TRIPS;
     const hasWaited = (!this.#isChanging && sentAt > this.#level.at + DRAIN_ROUND_TRIPS * latencyMs) ||
-      sentAt > this.#metAt + MAX_YIELD_ROUND_TRIPS * latencyMs;
+      sentAt > this.#metAt + maxRoundTrips * latencyMs;
     return hasWaited && (this.#isDraining || rate < this.#highestRate / 2);
   }
 
@@ -162,10 +155,15 @@ export class Limit {
     const hasGrown = this.#adoptedMs > this.#estimator.floorMs;
     this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
-    // A large window would not regain what it has yielded before the next drain.
-    if (!hasGrown && !this.#isRateOutdated && this.#defendsRate) this.rate = this.#highestRate;
+    if (this.#isDraining) {
+      this.drains.failures++;
+      // The window gets its rate back, but no headroom, because all clients that have drained return at once.
+      this.rate = Math.max(this.rate, this.#highestRate * this.#baseMs / this.#targetMs);
+    } else if (!hasGrown && !this.#isRateOutdated && this.#defendsRate) {
+      // A large window would not regain what it has yielded before the next drain.
+      this.rate = this.#highestRate;
+    }
     this.#highestRate = this.rate;
-    (this.#adoption ??= new Adoption()).onAdopted(this.#estimator.rate, this.#isDraining);
     this.#restart(now);
   }
 
@@ -193,5 +191,3 @@ const SPARE_SHARE = 1 / 8;
 const DRAINED_QUEUE = 0.4;
 const DRAIN_ROUND_TRIPS = 1.5;
 const MAX_YIELD_ROUND_TRIPS = 10;
-const DRAIN_PERIOD_BUDGETS = 4;
-const CONFIRMED_PERIOD_BUDGETS = 16;

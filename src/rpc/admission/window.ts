@@ -3,6 +3,7 @@
 // interval's estimates. `docs/contributing/admission.md` gives the invariants and the reason for each constant.
 
 import type { Clock } from "../../async/time/clock.ts";
+import type { Backlog } from "./backlog.ts";
 import { Budget } from "./budget.ts";
 import { burstSendAt } from "./burst.ts";
 import type { Estimator } from "./estimator.ts";
@@ -31,24 +32,6 @@ import {
  */
 export type WindowState = "open" | "queued" | "limited" | "silent";
 
-/** The requests that the window has kept from the store. */
-export interface Backlog {
-  /** Those that wait, and those that were rejected recently. */
-  readonly demand: number;
-  /** Those that wait, together with those in flight. */
-  readonly pending: number;
-  /** The waiters that end or extend locks. On a plateau, they get no room of their own ahead of later requests. */
-  readonly cleanup: number;
-  /** Whether the most urgent waiter expires before a limited window can serve all of their calls. */
-  readonly isLate: boolean;
-  readonly isShedding: boolean;
-  readonly hasRejected: boolean;
-  /** See `Livelock`. */
-  readonly isLivelocked: boolean;
-  /** How many times the latency each of their calls takes. */
-  readonly roundTrips: number;
-}
-
 export class Window {
   readonly budget: Budget = new Budget();
   readonly otherLane: OtherLane = new OtherLane();
@@ -67,6 +50,8 @@ export class Window {
   #hasQueue = false;
   #isLivelocked = false;
   #limit: Limit | undefined;
+  /** The latency that a mistaken limit did not lower. The next limit adopts it instead of yielding to it again. */
+  #testedMs = 0;
   /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
   #excessAt = -Infinity;
   #queueAt = -Infinity;
@@ -173,6 +158,7 @@ export class Window {
 
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
+    this.#testedMs = 0;
     this.#steady.interrupt();
     this.#plateau.interrupt(now);
     this.#limit?.trial.onTimeout(sample.sentAt, this.#estimator);
@@ -196,7 +182,9 @@ export class Window {
     const { latencyMs, jitterMs, baseMs, load, rate, usualRate } = this.#estimator;
     this.#estimator.arrivals.onBacklog(backlog.pending, this.#estimator.intervalMs);
     this.#endUnusedLimit(backlog);
+    this.#testedMs = Math.min(this.#testedMs, latencyMs + jitterMs);
     if (this.#limit?.onInterval(now) === true) {
+      this.#testedMs = latencyMs;
       // The next interval has the new base, and decides on the state.
       this.size = this.#limit.trial.highestLoad;
       return this.#endLimit();
@@ -226,11 +214,13 @@ export class Window {
     this.#estimator.settleBase(state === "open" && !this.#hasQueue);
     if (!isBounded && this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
-      limit.drainIfDue(backlog.isShedding || isLivelocked, now, this.#clock.wallNow());
+      limit.drains.observe(backlog, latencyMs);
+      limit.drainIfDue(now, this.#clock.wallNow());
       this.size = limit.size;
       if (backlog.demand >= 1) this.#confirmedAt = now;
       return;
     }
+    if (this.#limit !== undefined && !this.#hasQueue) this.#testedMs = latencyMs;
     this.#endLimit();
     // A burst that waits in the client has not reached the store.
     const isAllSent = isSteady || backlog.pending <= this.#estimator.inFlight;
@@ -290,7 +280,7 @@ export class Window {
 
   #startLimit(now: number): Limit {
     this.#estimator.limitedAt = Math.min(this.#estimator.limitedAt, now);
-    return this.#limit ??= new Limit(this.#estimator, this.budget, this.otherLane, now);
+    return this.#limit ??= new Limit(this.#estimator, this.budget, this.otherLane, now, this.#testedMs);
   }
 
   #endLimit(): void {

@@ -77,3 +77,22 @@ test("an import of slow writes to an idle store waits for at most one round trip
     assert.ok(clock.now() - startedAt < 4_100, `${clock.now() - startedAt} ms`);
   }, { stores: 1 });
 });
+
+test("an import after a latency step on a busy store waits for only a few round trips", SLOW, async () => {
+  await withVirtualCluster(async (fixture) => {
+    const { cluster: { faults }, clock } = fixture;
+    const client = await fixture.open({ timeoutMs: 120_000 });
+    const put = (index: number) => client.raw.put(`${index}`, "");
+    faults.add({ method: "RawPut" }, { type: "delay", ms: 200 });
+    const usualLoad = offerLoad(fixture, [[60, 30]], put);
+    await fixture.sleep(5_000);
+    faults.clear();
+    faults.add({ method: "RawPut" }, { type: "delay", ms: 2_500 });
+    await fixture.sleep(15_000);
+    const startedAt = clock.now();
+    await Promise.all(Array.from({ length: 3_000 }, (_, index) => put(-index)));
+    const roundTrips = (clock.now() - startedAt) / 2_500;
+    await usualLoad;
+    assert.ok(roundTrips < 5, `${roundTrips}`);
+  }, { stores: 1 });
+});
