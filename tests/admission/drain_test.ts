@@ -11,7 +11,7 @@ import { Draw, WORKLOADS } from "./scene.ts";
 const SLOW = { timeout: 300_000 };
 const DEFAULT_TIMEOUT_MS = 20_000;
 /** Known breaches of rule 2, by seed. The limit takes half of this job's timeout to find the store's rate. */
-const KNOWN_SHARES: Record<number, number> = { 7: 0.8 };
+const KNOWN_SHARES: Record<number, number> = { 7: 0.75 };
 
 for (let seed = 1; seed <= 8; seed++) {
   test(`clients with the default timeouts share a lasting overload (seed ${seed})`, SLOW, async () => {

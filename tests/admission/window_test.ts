@@ -181,8 +181,7 @@ for (const [name, latenciesMs] of [["stays the same", [700]], ["keeps changing",
       const rate = Math.min(0.05, (sizes.at(-7) ?? Infinity) / latencyMs);
       Object.assign(estimator, { latencyMs, rate, sentAt: now - latencyMs });
       limit.onInterval(now);
-      limit.drains.observe(backlog, latencyMs);
-      limit.drainIfDue(now, now);
+      limit.drainIfDue(backlog, now, now);
       sizes.push(Math.ceil(limit.size));
     }
     const closed = sizes.filter((size) => size <= 2).length / sizes.length;

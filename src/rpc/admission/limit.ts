@@ -2,6 +2,7 @@
 // The size of a limited window, and the check that the limit lowers the latency. An instance lasts for one overload.
 // See `docs/contributing/admission.md`.
 
+import type { Backlog } from "./backlog.ts";
 import type { Budget } from "./budget.ts";
 import { DrainSchedule } from "./drain_schedule.ts";
 import type { Estimator } from "./estimator.ts";
@@ -16,7 +17,7 @@ export class Limit {
   /** The maximum of the estimator's rate. It decays only while the latency exceeds the target. */
   rate: number;
   readonly trial: Trial = new Trial();
-  readonly drains: DrainSchedule = new DrainSchedule();
+  readonly #drains = new DrainSchedule();
   readonly #estimator: Estimator;
   readonly #budget: Budget;
   readonly #otherLane: OtherLane;
@@ -25,6 +26,8 @@ export class Limit {
   /** The estimator's latency, without the changes that its jitter explains. */
   #latencyMs: number;
   #isDraining = false;
+  /** Whether a request has timed out since the last drain began. */
+  #hasTimedOut = false;
   /** When the latency last met the target. */
   #metAt = 0;
   /** The highest `rate` since the latency was last below the target, or since the last drain or adoption. */
@@ -68,7 +71,7 @@ export class Limit {
     this.#isRateOutdated = this.rate < this.#highestRate &&
       (this.#isRateOutdated || (this.#isOwnQueueDraining && this.#estimator.isMixed));
     if (this.#meetsTarget) {
-      if (this.#adoptedMs <= floorMs) this.drains.failures = 0;
+      if (this.#adoptedMs <= floorMs) this.#drains.onTargetMet();
       this.#restart(now);
       return false;
     }
@@ -77,16 +80,29 @@ export class Limit {
     return this.trial.hasFailed;
   }
 
+  onTimeout(sentAt: number): void {
+    this.trial.onTimeout(sentAt, this.#estimator);
+    this.#hasTimedOut = true;
+  }
+
   /** Tests whether a latency above the floor's target is a queue. */
-  drainIfDue(now: number, wallNow: number): void {
-    const { floorMs, intervalMs } = this.#estimator;
+  drainIfDue(backlog: Backlog, now: number, wallNow: number): void {
+    const { latencyMs, floorMs, intervalMs } = this.#estimator;
     const budgetMs = this.#sharedBudgetMs;
-    const isAboveTarget = this.#adoptedMs > floorMs || now - this.#metAt > budgetMs;
-    if (this.#isDraining || !isAboveTarget || !this.drains.isDue(budgetMs, intervalMs, wallNow)) return;
+    const hasAdopted = this.#adoptedMs > floorMs;
+    this.#drains.observe(backlog, latencyMs, hasAdopted);
+    const isAboveTarget = hasAdopted || now - this.#metAt > budgetMs;
+    if (this.#isInBriefDrain || !isAboveTarget || !this.#drains.isDue(budgetMs, intervalMs, wallNow)) return;
     this.#adoptedMs = 0;
     this.#highestRate = this.rate;
     this.#restart(now);
     this.#isDraining = true;
+    this.#hasTimedOut = false;
+  }
+
+  /** A drain is only a brief test, unless a timeout suggests that the store's queue is still too long. */
+  get #isInBriefDrain(): boolean {
+    return this.#isDraining && !this.#hasTimedOut;
   }
 
   /** The two lanes of a store must aim at the same queue, and drain it together. */
@@ -144,7 +160,7 @@ export class Limit {
   /** Whether sending less has only cost throughput, so that the latency is not the client's own queue. */
   get #hasYieldedInVain(): boolean {
     const { latencyMs, rate, sentAt } = this.#estimator;
-    const maxRoundTrips = this.#isDraining ? 2 * DRAIN_ROUND_TRIPS : MAX_YIELD_ROUND_TRIPS;
+    const maxRoundTrips = this.#isInBriefDrain ? 2 * DRAIN_ROUND_TRIPS : MAX_YIELD_ROUND_TRIPS;
     const hasWaited = (!this.#isChanging && sentAt > this.#level.at + DRAIN_ROUND_TRIPS * latencyMs) ||
       sentAt > this.#metAt + maxRoundTrips * latencyMs;
     return hasWaited && (this.#isDraining || rate < this.#highestRate / 2);
@@ -155,8 +171,8 @@ export class Limit {
     const hasGrown = this.#adoptedMs > this.#estimator.floorMs;
     this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
-    if (this.#isDraining) {
-      this.drains.failures++;
+    if (this.#isDraining) this.#drains.onDrainFailed(this.#adoptedMs);
+    if (this.#isInBriefDrain) {
       // The window gets its rate back, but no headroom, because all clients that have drained return at once.
       this.rate = Math.max(this.rate, this.#highestRate * this.#baseMs / this.#targetMs);
     } else if (!hasGrown && !this.#isRateOutdated && this.#defendsRate) {

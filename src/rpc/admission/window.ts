@@ -161,7 +161,7 @@ export class Window {
     this.#testedMs = 0;
     this.#steady.interrupt();
     this.#plateau.interrupt(now);
-    this.#limit?.trial.onTimeout(sample.sentAt, this.#estimator);
+    this.#limit?.onTimeout(sample.sentAt);
     if (this.#hasQueue) this.#lag.onTimeout(this.#estimator.inFlight);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
@@ -214,8 +214,7 @@ export class Window {
     this.#estimator.settleBase(state === "open" && !this.#hasQueue);
     if (!isBounded && this.#needsLimit(backlog, now)) {
       const limit = this.#startLimit(now);
-      limit.drains.observe(backlog, latencyMs);
-      limit.drainIfDue(now, this.#clock.wallNow());
+      limit.drainIfDue(backlog, now, this.#clock.wallNow());
       this.size = limit.size;
       if (backlog.demand >= 1) this.#confirmedAt = now;
       return;
