@@ -4,12 +4,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk, countOkInSecondHalf } from "./contract.ts";
-import { LOAD, sceneOf } from "./one_store.ts";
+import { DEFAULT_TIMEOUT_MS, LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
 import { Draw, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
-const DEFAULT_TIMEOUT_MS = 20_000;
 /** Known breaches of rule 2, by seed. The limit takes half of this job's timeout to find the store's rate. */
 const KNOWN_SHARES: Record<number, number> = { 7: 0.75 };
 

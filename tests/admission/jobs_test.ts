@@ -4,12 +4,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk } from "./contract.ts";
-import { LOAD, sceneOf } from "./one_store.ts";
+import { DEFAULT_TIMEOUT_MS, LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
 import { Draw, type Scene, type Workload, WORKLOADS } from "./scene.ts";
 
 const SLOW = { timeout: 300_000 };
-const DEFAULT_TIMEOUT_MS = 20_000;
 /** Known breaches of rule 1: the calls that a burst still loses behind the queue of another client, by seed. */
 const KNOWN_FAILURES: Record<number, number> = { 7: 1, 15: 136 };
 

@@ -3,6 +3,7 @@
 
 import type { Scene } from "./scene.ts";
 
+export const DEFAULT_TIMEOUT_MS = 20_000;
 export const LOAD = { role: "main", client: 0, valueBytes: 20, callbackMs: 0 } as const;
 
 export function sceneOf(
