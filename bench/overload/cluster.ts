@@ -103,8 +103,8 @@ async function prepare(pd: string, dataMode: "raw" | "txn"): Promise<void> {
       if (region === undefined || storeId === undefined) return false;
       if (region.leader?.storeId === storeId) return true;
       await client.pd.transferLeader(region.id, storeId).catch((error: unknown) => {
-        // On a slow cluster, the previous operator is still running.
-        if (!String(error).includes("ErrAddOperator")) throw error;
+        // On a slow cluster, the previous operator is still running, or the peer has not caught up yet.
+        if (!/ErrAddOperator|unhealthy/.test(String(error))) throw error;
       });
       return false;
     });
