@@ -29,7 +29,7 @@ export class Arrivals {
 
   /** Whether more calls arrive than the store has sustained, and than chance explains. */
   get isSurge(): boolean {
-    return this.#excess >= this.#toleratedExcess;
+    return this.#excess >= this.#toleratedExcess();
   }
 
   /**
@@ -91,7 +91,7 @@ export class Arrivals {
   }
 
   /** The standard deviation of a Poisson count is its square root. */
-  get #toleratedExcess(): number {
+  #toleratedExcess(): number {
     const calls = this.#sustainedCallRate * this.#periodMs;
     return Math.max(calls * (NOISE - 1), PEAK_DEVIATIONS * Math.sqrt(calls));
   }
