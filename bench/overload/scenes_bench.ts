@@ -17,9 +17,10 @@ import { CLIENTS, LoadClient, subjectsOf } from "./subjects.ts";
 
 const HELP = `Usage: deno run -A bench/overload/scenes_bench.ts [OPTIONS]
 
-  --scenes step,ramp,slow,shared,load
+  --scenes step,ramp,stalls,slow,shared,load
       step     half of the capacity, while a proxy delays each store's responses by 400 ms for three seconds
       ramp     a quarter of the capacity, while that delay rises to 700 ms within about a second and stays there
+      stalls   a quarter of the capacity, while that delay changes every second, and often exceeds the timeout
       slow     half of the capacity, while the stores are suspended for most of the time, in pauses of 100 ms
       shared   two processes, one second apart, each of which offers twice the capacity
       load     \`tikv load\` of a file, beside a client that puts 50 keys per second
@@ -31,7 +32,7 @@ const HELP = `Usage: deno run -A bench/overload/scenes_bench.ts [OPTIONS]
 const { values: options } = parseArgs({
   args: process.argv.slice(2),
   options: {
-    scenes: { type: "string", default: "step,ramp,slow,shared,load" },
+    scenes: { type: "string", default: "step,ramp,stalls,slow,shared,load" },
     stores: { type: "string", default: "1,3" },
     clients: { type: "string", default: "deno,bun,node,go" },
     rows: { type: "string", default: "1000000" },
@@ -42,12 +43,14 @@ const { values: options } = parseArgs({
 const SCENES: Readonly<Record<string, (stores: number) => Promise<void>>> = {
   step,
   ramp,
+  stalls,
   slow,
   shared,
   load,
 };
 const TIMEOUT_MS = 2_000;
 const PROBE_MS = 1_000;
+const STALLS_MS = [2_500, 2_500, 200, 500, 100, 2_200, 2_800, 300, 0, 700, 2_400, 100];
 
 const clients = CLIENTS.filter((name) => options.clients.split(",").includes(name));
 const scenes = options.scenes.split(",").map((name) => SCENES[name]);
@@ -90,6 +93,20 @@ function ramp(stores: number): Promise<void> {
       await sleep(3_000);
       for (let ms = 0; ms <= 700; ms += 10) await sleep(10).then(() => delay(ms));
       await sleep(5_000);
+    },
+  });
+}
+
+function stalls(stores: number): Promise<void> {
+  return disturb(stores, {
+    share: 1 / 4,
+    ms: 27_000,
+    async run(delay): Promise<void> {
+      await sleep(3_000);
+      for (const ms of [...STALLS_MS, ...STALLS_MS]) {
+        delay(ms);
+        await sleep(1_000);
+      }
     },
   });
 }
