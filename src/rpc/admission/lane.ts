@@ -155,6 +155,10 @@ export class Lane implements Outlet<WaitingRequest> {
     if (this.queue.length > 0) this.queue.dispatch(now);
   }
 
+  onLateResponse(permit: Permit, response: unknown): void {
+    this.window.onLateResponse(permit, isServed(permit.command, response), this.#deps.clock.now());
+  }
+
   get windowSize(): number | undefined {
     const { state, size } = this.window;
     return state === "open" ? undefined : state === "silent" ? 1 : size;

@@ -10,14 +10,17 @@ import type { Estimator } from "./estimator.ts";
 import type { Flow, Sample } from "./flow.ts";
 import type { AdmissionQueue } from "./queue.ts";
 import type { Attempt } from "./silence.ts";
+import type { Stalls } from "./stalls.ts";
 import { rankOf, RANKS, Waiter } from "./waiter.ts";
 
 /** What a request needs of its lane. */
 interface Lane {
   readonly estimator: Estimator;
   readonly queue: AdmissionQueue<WaitingRequest>;
+  readonly window: { readonly stalls: Stalls };
   readonly other: Pick<Lane, "estimator"> | undefined;
   settle(permit: Permit, isError: boolean, outcome: unknown, now?: number): void;
+  onLateResponse(permit: Permit, response: unknown): void;
 }
 
 export interface AdmissionRequest {
@@ -50,7 +53,8 @@ export class Permit implements Sample, Attempt {
   readonly expiresAt: number;
   /** Whether the channel has the request, and will call `settle()`. */
   isInChannel = false;
-  #lane: Lane | undefined;
+  #isSettled = false;
+  readonly #lane: Lane;
 
   constructor(
     lane: Lane,
@@ -75,11 +79,17 @@ export class Permit implements Sample, Attempt {
     this.expiresAt = earlierDeadline(operation).at;
   }
 
-  /** Frees the place, and learns from the response or error. Idempotent. */
+  /** Whether it has timed out, and its lane would still learn from the response. */
+  get awaitsLateResponse(): boolean {
+    return this.#lane.window.stalls.overdue === this;
+  }
+
+  /** Frees the place, and learns from the response or error. A further call counts only with a late response. */
   settle(isError: boolean, outcome: unknown, now?: number): void {
-    const lane = this.#lane;
-    this.#lane = undefined;
-    lane?.settle(this, isError, outcome, now);
+    if (!this.#isSettled) {
+      this.#isSettled = true;
+      this.#lane.settle(this, isError, outcome, now);
+    } else if (!isError && this.awaitsLateResponse) this.#lane.onLateResponse(this, outcome);
   }
 
   /** Frees the place of a request that was not sent. Idempotent. */

@@ -13,6 +13,7 @@ import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { OtherLane } from "./other_lane.ts";
 import { Plateau } from "./plateau.ts";
 import { type Attempt, Silence } from "./silence.ts";
+import { Stalls } from "./stalls.ts";
 import { SteadyState } from "./steady_state.ts";
 import {
   HEADROOM,
@@ -35,6 +36,7 @@ export type WindowState = "open" | "queued" | "limited" | "silent";
 export class Window {
   readonly budget: Budget = new Budget();
   readonly otherLane: OtherLane = new OtherLane();
+  readonly stalls: Stalls = new Stalls(this.budget);
   /** In `open`, the size that responses have proven harmless. In `queued` and `limited`, the limit. */
   size = 0;
   /** When the process first read its sockets after a burst had begun to wait; `Infinity` until then. */
@@ -162,11 +164,16 @@ export class Window {
     this.#steady.interrupt();
     this.#plateau.interrupt(now);
     this.#limit?.onTimeout(sample.sentAt);
-    if (this.#hasQueue) this.#lag.onTimeout(this.#estimator.inFlight);
+    this.stalls.onTimeout(sample, now);
+    const isLimited = this.#limit !== undefined;
+    const isSilent = this.state === "silent";
+    if (!isLimited && !isSilent && this.stalls.explain(sample, now)) return;
+    // A silence without a limit may turn out to be a stall.
+    if (this.#hasQueue && (isLimited || !isSilent)) this.#lag.onTimeout(this.#estimator.inFlight);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
       sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
-    if (isHiccup || !this.#silence.onTimeout(sample, this.#limit !== undefined, now)) return;
+    if (isHiccup || !this.#silence.onTimeout(sample, isLimited, now)) return;
     this.#confirmedAt = now;
     const { latencyMs, floorMs } = this.#estimator;
     // A store that had a queue is overloaded and not frozen. A client that has joined that queue takes it for its base.
@@ -174,6 +181,12 @@ export class Window {
     if (!hadQueue || this.#isUsual()) return;
     this.size = Math.max(1, this.#startLimit(now).size);
     this.#queueAt = now;
+  }
+
+  /** Records the response to the overdue request of `stalls`. The first stall shows itself as a silence. */
+  onLateResponse(sample: Sample & Attempt, isServed: boolean, now: number): void {
+    const isStalled = (this.state === "silent" && this.#isUsual()) || this.stalls.explain(sample, now);
+    this.stalls.onLateResponse({ isServed, mayBeStall: isStalled && this.#limit === undefined }, now);
   }
 
   /** Adapts to new estimates. */

@@ -3,6 +3,7 @@
 import type { Work } from "../../async/operation/work.ts";
 import { DeadlineHeap, type HeapEntry } from "../../async/time/deadline_heap.ts";
 import type { ProtoReader } from "../../bytes/reader.ts";
+import type { Permit } from "../admission/lane_request.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { LENGTH_DELIMITED } from "../commands/wire_fields.ts";
 import type { BatchEntry } from "./entry.ts";
@@ -29,8 +30,8 @@ export class AbandonedCommands {
     return this.#inFlight.size + this.#expiredIds.size + this.#olderIds.size;
   }
 
-  add({ id, deadline, command: descriptor, writer }: BatchEntry, now: number): void {
-    const command = { id, heapIndex: -1, descriptor, writer };
+  add({ id, deadline, command: descriptor, writer, permit }: BatchEntry, now: number): void {
+    const command = { id, heapIndex: -1, descriptor, writer, permit };
     if (writer !== undefined) writer.abandonedWrites++;
     this.#inFlight.set(id, command);
     const expiresAt = Math.min(deadline.at, now + MAX_EXECUTION_MS) + GRACE_MS;
@@ -41,7 +42,7 @@ export class AbandonedCommands {
   remove(id: number, response: ProtoReader): boolean {
     const command = this.#inFlight.get(id);
     const known = command ?? this.#expiredIds.get(id) ?? this.#olderIds.get(id);
-    known?.writer?.onLateWriteResponse(hasLeftNoLock(known.descriptor, response));
+    if (known !== undefined) deliverLate(known, response);
     if (command === undefined) return this.#expiredIds.delete(id) || this.#olderIds.delete(id);
     this.#expiries.remove(command);
     return this.#inFlight.delete(id);
@@ -71,18 +72,30 @@ interface AbandonedCommand extends HeapEntry {
   readonly id: number;
   readonly descriptor: Descriptor<unknown, unknown>;
   readonly writer: Work | undefined;
+  readonly permit: Permit | undefined;
 }
 
-/** Reads a `BatchCommandsResponse.Response`, unless that of its command can prove nothing. */
-function hasLeftNoLock(descriptor: Descriptor<unknown, unknown>, reader: ProtoReader): boolean {
-  const { quirks, batchTag = 0 } = descriptor;
-  if (quirks.hasLeftNoLock === undefined || reader.pos === reader.end) return false;
+/** Decodes the response only if the command's work or admission control can learn from it. */
+function deliverLate({ descriptor, writer, permit }: AbandonedCommand, reader: ProtoReader): void {
+  const { hasLeftNoLock } = descriptor.quirks;
+  const isNeeded = (writer !== undefined && hasLeftNoLock !== undefined) ||
+    permit?.awaitsLateResponse === true;
+  const response = isNeeded ? readResponse(descriptor, reader) : undefined;
+  if (response !== undefined) permit?.settle(false, response);
+  writer?.onLateWriteResponse(response !== undefined && hasLeftNoLock?.(response) === true);
+}
+
+/** Reads a `BatchCommandsResponse.Response`. Returns undefined if it is empty or malformed. */
+function readResponse(descriptor: Descriptor<unknown, unknown>, reader: ProtoReader): unknown {
+  const { batchTag = 0 } = descriptor;
+  if (reader.pos === reader.end) return undefined;
   try {
-    return reader.tag() === (batchTag << 3 | LENGTH_DELIMITED) &&
-      quirks.hasLeftNoLock(descriptor.decode(reader.bytes()));
+    return reader.tag() === (batchTag << 3 | LENGTH_DELIMITED)
+      ? descriptor.decode(reader.bytes())
+      : undefined;
   } catch {
     // The call has already failed, and its cleanup assumes that there is a lock.
-    return false;
+    return undefined;
   }
 }
 

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+// Tells a *stall* from an overload by the responses that arrive after their timeout. A store that has stalled soon
+// serves those requests, whereas an overloaded one drops them or falls further behind. See
+// `docs/contributing/admission.md`.
+
+import type { Budget } from "./budget.ts";
+import type { Sample } from "./flow.ts";
+import type { Attempt } from "./silence.ts";
+import { MEMORY_BUDGETS } from "./thresholds.ts";
+
+type Request = Sample & Attempt;
+
+interface LateResponse {
+  readonly isServed: boolean;
+  /** False if this client's own load may have caused the delay, or a limit may have ended it. */
+  readonly mayBeStall: boolean;
+}
+
+export class Stalls {
+  /** A request that has timed out and has had no response. It stands for all, so that only one response is decoded. */
+  overdue: Request | undefined;
+  readonly #budget: Budget;
+  /** When a late response last showed a stall, and when one last showed that the store is behind. */
+  #stalledAt = -Infinity;
+  #behindAt = -Infinity;
+
+  constructor(budget: Budget) {
+    this.#budget = budget;
+  }
+
+  /** Whether a timeout is probably that of another stall. */
+  explain({ flow, timeoutMs }: Request, now: number): boolean {
+    return this.#isRecent(this.#stalledAt, now) && now - flow.servedAt < timeoutMs * MAX_STALL_TIMEOUTS;
+  }
+
+  onTimeout(request: Request, now: number): void {
+    if (this.overdue !== undefined && isTooLate(this.overdue, now)) this.#onBehind(now);
+    this.overdue ??= request;
+  }
+
+  /** Records the response to the `overdue` request. */
+  onLateResponse({ isServed, mayBeStall }: LateResponse, now: number): void {
+    if (this.overdue === undefined) return;
+    if (!isServed || isTooLate(this.overdue, now)) this.#onBehind(now);
+    else if (mayBeStall && !this.#isRecent(this.#behindAt, now)) this.#stalledAt = now;
+    this.overdue = undefined;
+  }
+
+  #onBehind(now: number): void {
+    this.#behindAt = now;
+    this.#stalledAt = -Infinity;
+    this.overdue = undefined;
+  }
+
+  #isRecent(at: number, now: number): boolean {
+    return now - at < this.#budget.ms * MEMORY_BUDGETS;
+  }
+}
+
+function isTooLate({ sentAt, timeoutMs }: Request, now: number): boolean {
+  return now - sentAt > timeoutMs * MAX_STALL_TIMEOUTS;
+}
+
+const MAX_STALL_TIMEOUTS = 3;
