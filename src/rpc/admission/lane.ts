@@ -156,7 +156,8 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   onLateResponse(permit: Permit, response: unknown): void {
-    this.window.onLateResponse(permit, isServed(permit.command, response), this.#deps.clock.now());
+    const isSuccess = isServed(permit.command, response) && !hasEmbeddedError(response);
+    this.window.onLateResponse(permit, isSuccess, this.#deps.clock.now());
   }
 
   get windowSize(): number | undefined {
@@ -375,4 +376,14 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
     readonly errors?: readonly unknown[];
   };
   return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
+}
+
+/** TiKV reports some expired reads in these fields; see `region/failure/response_error.ts`. */
+function hasEmbeddedError(response: unknown): boolean {
+  const { error, pairs, kvs } = response as {
+    readonly error?: unknown;
+    readonly pairs?: readonly { readonly error?: unknown }[];
+    readonly kvs?: readonly { readonly error?: unknown }[];
+  };
+  return Boolean(error ?? (pairs ?? kvs)?.[0]?.error);
 }

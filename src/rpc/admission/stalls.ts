@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Tells a *stall* from an overload by the responses that arrive after their timeout. A store that has stalled soon
-// serves those requests, whereas an overloaded one drops them or falls further behind. See
+// serves those requests and then catches up. An overloaded one drops them, or responds later and later. See
 // `docs/contributing/admission.md`.
 
 import type { Budget } from "./budget.ts";
@@ -34,20 +34,20 @@ export class Stalls {
   }
 
   onTimeout(request: Request, now: number): void {
-    if (this.overdue !== undefined && isTooLate(this.overdue, now)) this.#onBehind(now);
+    if (this.overdue !== undefined && now > tooLateAt(this.overdue)) this.#onBehind(tooLateAt(this.overdue));
     this.overdue ??= request;
   }
 
   /** Records the response to the `overdue` request. */
   onLateResponse({ isServed, mayBeStall }: LateResponse, now: number): void {
     if (this.overdue === undefined) return;
-    if (!isServed || isTooLate(this.overdue, now)) this.#onBehind(now);
+    if (!isServed || now > tooLateAt(this.overdue)) this.#onBehind(now);
     else if (mayBeStall && !this.#isRecent(this.#behindAt, now)) this.#stalledAt = now;
     this.overdue = undefined;
   }
 
-  #onBehind(now: number): void {
-    this.#behindAt = now;
+  #onBehind(at: number): void {
+    this.#behindAt = at;
     this.#stalledAt = -Infinity;
     this.overdue = undefined;
   }
@@ -57,8 +57,8 @@ export class Stalls {
   }
 }
 
-function isTooLate({ sentAt, timeoutMs }: Request, now: number): boolean {
-  return now - sentAt > timeoutMs * MAX_STALL_TIMEOUTS;
+function tooLateAt({ sentAt, timeoutMs }: Request): number {
+  return sentAt + timeoutMs * MAX_STALL_TIMEOUTS;
 }
 
 const MAX_STALL_TIMEOUTS = 3;

@@ -165,15 +165,15 @@ export class Window {
     this.#plateau.interrupt(now);
     this.#limit?.onTimeout(sample.sentAt);
     this.stalls.onTimeout(sample, now);
-    const isLimited = this.#limit !== undefined;
-    const isSilent = this.state === "silent";
-    if (!isLimited && !isSilent && this.stalls.explain(sample, now)) return;
-    // A silence without a limit may turn out to be a stall.
-    if (this.#hasQueue && (isLimited || !isSilent)) this.#lag.onTimeout(this.#estimator.inFlight);
+    if (this.state === "open" && this.#isUsual() && this.stalls.explain(sample, now)) {
+      // The peaks of the stalls must not hide the queue of a later overload.
+      return sample.flow.onSilence();
+    }
+    if (this.#hasQueue) this.#lag.onTimeout(this.#estimator.inFlight);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
       sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
-    if (isHiccup || !this.#silence.onTimeout(sample, isLimited, now)) return;
+    if (isHiccup || !this.#silence.onTimeout(sample, this.#limit !== undefined, now)) return;
     this.#confirmedAt = now;
     const { latencyMs, floorMs } = this.#estimator;
     // A store that had a queue is overloaded and not frozen. A client that has joined that queue takes it for its base.
@@ -185,8 +185,9 @@ export class Window {
 
   /** Records the response to the overdue request of `stalls`. The first stall shows itself as a silence. */
   onLateResponse(sample: Sample & Attempt, isServed: boolean, now: number): void {
-    const isStalled = (this.state === "silent" && this.#isUsual()) || this.stalls.explain(sample, now);
-    this.stalls.onLateResponse({ isServed, mayBeStall: isStalled && this.#limit === undefined }, now);
+    const isStalled = this.state === "silent" || this.stalls.explain(sample, now);
+    const mayBeStall = isStalled && this.#limit === undefined && this.#isUsual();
+    this.stalls.onLateResponse({ isServed, mayBeStall }, now);
   }
 
   /** Adapts to new estimates. */
