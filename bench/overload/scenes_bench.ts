@@ -50,7 +50,7 @@ const SCENES: Readonly<Record<string, (stores: number) => Promise<void>>> = {
 };
 const TIMEOUT_MS = 2_000;
 const PROBE_MS = 1_000;
-const STALLS_MS = [2_500, 2_500, 200, 500, 100, 2_200, 2_800, 300, 0, 700, 2_400, 100];
+const STALLS_MS = [2_500, 500, 500, 500, 600, 300, 2_300, 400, 400, 400, 700, 500];
 
 const clients = CLIENTS.filter((name) => options.clients.split(",").includes(name));
 const scenes = options.scenes.split(",").map((name) => SCENES[name]);
