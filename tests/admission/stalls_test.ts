@@ -14,8 +14,18 @@ import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 const TIMEOUTS = 32;
-/** These scenes still break rule 1, some by far; see "Where it falls short" in the manual. */
-const KNOWN_MISSES = [2, 3, 4, 6, 7, 8, 12, 15, 16];
+/** The least share of off in the scenes that still break rule 1; see "Where it falls short" in the manual. */
+const KNOWN_MISSES: Record<number, number> = {
+  2: 0.85,
+  3: 0.3,
+  4: 0.08,
+  6: 0.9,
+  7: 0.8,
+  8: 0.6,
+  12: 0.12,
+  15: 0.85,
+  16: 0.85,
+};
 
 /** An unchanged load on an almost idle store, whose latency peaks at 1.2 to 2.5 timeouts. */
 function stallsOf(seed: number): Scene {
@@ -38,18 +48,15 @@ function stallsOf(seed: number): Scene {
 }
 
 test("recurring stalls do no lasting harm, except in the known scenes", SLOW, async () => {
-  const ratios: number[] = [];
   for (let seed = 1; seed <= 16; seed++) {
     const scene = stallsOf(seed);
     const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
     const ratio = countOkInSecondHalf(on.calls, scene.to) / countOkInSecondHalf(off.calls, scene.to);
     assert.ok(
-      ratio >= 0.95 || KNOWN_MISSES.includes(seed),
+      ratio >= (KNOWN_MISSES[seed] ?? 0.95),
       `${ratio}\n${describeComparison({ scene, on, off })}`,
     );
-    ratios.push(ratio);
   }
-  assert.ok(ratios.reduce((sum, ratio) => sum + ratio) / ratios.length >= 0.7, `${ratios}`);
 });
 
 const CALLS_PER_SECOND = 100;

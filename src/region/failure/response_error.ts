@@ -4,18 +4,7 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
-
-interface ErrorFields {
-  readonly regionError?: RegionError | undefined;
-  readonly error?: string | KeyErrorText | undefined;
-  readonly errors?: readonly KeyErrorText[] | undefined;
-  readonly pairs?: readonly { readonly error?: KeyErrorText | undefined }[] | undefined;
-  readonly kvs?: readonly { readonly error?: KeyErrorText | undefined }[] | undefined;
-}
-
-interface KeyErrorText {
-  readonly abort?: string | undefined;
-}
+import { firstErrorOf } from "../../rpc/commands/error_fields.ts";
 
 /**
  * Returns a response's region error. TiKV reports some transient store and region errors only as strings, in
@@ -25,10 +14,10 @@ export function regionErrorOf(
   response: unknown,
   command: Descriptor<unknown, unknown>,
 ): RegionError | undefined {
-  const { regionError, error, errors, pairs, kvs } = response as ErrorFields;
+  const { regionError } = response as { readonly regionError?: RegionError | undefined };
   if (regionError !== undefined) return regionError;
-  const firstError = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
-  if (firstError === undefined || firstError === "") return undefined;
+  const firstError = firstErrorOf(response);
+  if (firstError === undefined) return undefined;
   const text = typeof firstError === "string" ? firstError : firstError.abort;
   if (text === undefined || text === "" || command.quirks.hasOpaqueErrors) return undefined;
   const match = KNOWN_MESSAGES.find(({ patterns }) => patterns.some((substring) => text.includes(substring)));
@@ -37,7 +26,7 @@ export function regionErrorOf(
 
 /** Returns the response's `error` field if it is a non-empty string. */
 export function textErrorOf(response: unknown): string | undefined {
-  const { error } = response as ErrorFields;
+  const { error } = response as { readonly error?: unknown };
   return typeof error === "string" && error !== "" ? error : undefined;
 }
 

@@ -125,7 +125,7 @@ export class Flow implements Measurement {
   }
 
   /** What has explained its latency so far may have hidden a queue, and must not hide the next. */
-  onSilence(): void {
+  forgetPeaks(): void {
     this.base.forgetAdopted();
     this.peaks.clear();
   }

@@ -7,6 +7,7 @@ import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { KvBatchRollback, KvTxnHeartBeat } from "../commands/descriptors.ts";
+import { firstErrorOf } from "../commands/error_fields.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import { Excess } from "./excess.ts";
@@ -156,7 +157,8 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   onLateResponse(permit: Permit, response: unknown): void {
-    const isSuccess = isServed(permit.command, response) && !hasEmbeddedError(response);
+    // TiKV reports some expired reads as an error string or a key error.
+    const isSuccess = isServed(permit.command, response) && firstErrorOf(response) === undefined;
     this.window.onLateResponse(permit, isSuccess, this.#deps.clock.now());
   }
 
@@ -376,14 +378,4 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
     readonly errors?: readonly unknown[];
   };
   return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
-}
-
-/** TiKV reports some expired reads in these fields; see `region/failure/response_error.ts`. */
-function hasEmbeddedError(response: unknown): boolean {
-  const { error, pairs, kvs } = response as {
-    readonly error?: unknown;
-    readonly pairs?: readonly { readonly error?: unknown }[];
-    readonly kvs?: readonly { readonly error?: unknown }[];
-  };
-  return Boolean(error ?? (pairs ?? kvs)?.[0]?.error);
 }

@@ -66,7 +66,7 @@ export class Silence {
     // This request counts too, or a window of the minimum size could never become silent. A limit can be even smaller.
     if (!isLimited && flow.inFlight + 1 < MIN_OVERLOAD_REQUESTS) return false;
     this.flow = flow;
-    flow.onSilence();
+    flow.forgetPeaks();
     return true;
   }
 

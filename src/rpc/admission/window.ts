@@ -167,7 +167,7 @@ export class Window {
     this.stalls.onTimeout(sample, now);
     if (this.state === "open" && this.#isUsual() && this.stalls.explain(sample, now)) {
       // The peaks of the stalls must not hide the queue of a later overload.
-      return sample.flow.onSilence();
+      return sample.flow.forgetPeaks();
     }
     if (this.#hasQueue) this.#lag.onTimeout(this.#estimator.inFlight);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
