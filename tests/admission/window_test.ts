@@ -104,6 +104,24 @@ test("a full window of the minimum size can become silent", () => {
   assert.equal(window.state, "silent");
 });
 
+test("the latency of a light load counts as a queue for eight budgets after a timeout among many", () => {
+  const { estimator, window, request } = windowWith(4);
+  Object.assign(estimator, { latencyMs: 300, baseMs: 200, load: 4, rate: 4 / 300, intervalMs: 60 });
+  const stateAt = (now: number): string => {
+    window.onInterval(NO_BACKLOG, now);
+    return window.state;
+  };
+  const timeOutWith = (inFlight: number, now: number): void => {
+    estimator.inFlight = inFlight;
+    window.onTimeout(request, now);
+    estimator.inFlight = 4;
+  };
+  timeOutWith(7, 500);
+  assert.equal(stateAt(600), "open");
+  timeOutWith(8, 1_000);
+  assert.deepEqual([1_300, 8_900, 9_100].map(stateAt), ["queued", "queued", "open"]);
+});
+
 test("requests that spent much of their timeout elsewhere do not start a silence", () => {
   const { window, request } = windowWith(32);
   window.onTimeout(request, 600);

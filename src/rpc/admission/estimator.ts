@@ -9,6 +9,8 @@ import {
   HEADROOM,
   INTERVALS_PER_ROUND_TRIP,
   isQueued,
+  isSlowToMeasure,
+  MIN_OPEN_SIZE,
   MIN_OVERLOAD_REQUESTS,
   SETTLED_INTERVALS,
 } from "./thresholds.ts";
@@ -85,6 +87,17 @@ export class Estimator {
   /** Whether it has had several kinds of requests, so that its rate depends on their mix. */
   get isMixed(): boolean {
     return this.#flows.filter((flow) => flow !== undefined).length > 1;
+  }
+
+  /**
+   * Whether the load is too light to tell a queue from a latency that varies, and a mistake would be costly. Such a load
+   * has a low rate, and a window of that size would take many slow round trips to grow.
+   */
+  mayBeNoise(budgetMs: number): boolean {
+    // The base of a larger load may be the queue of an overload that this client has joined.
+    const unqueuedMs = this.inFlight < MIN_OVERLOAD_REQUESTS ? this.baseMs : this.floorMs;
+    return this.load < MIN_OPEN_SIZE && this.latencyMs <= 2 * unqueuedMs &&
+      isSlowToMeasure(unqueuedMs, budgetMs);
   }
 
   /** The latency at another load, if only the part above the base grows with it. */

@@ -7,7 +7,7 @@ import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
 import { type AdmissionRequest, queueRankOf, type WaitingRequest } from "./lane_request.ts";
 import type { AdmissionQueue } from "./queue.ts";
-import { HEADROOM, isQueued, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
+import { HEADROOM, isQueued, isSlowToMeasure, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 import type { Window } from "./window.ts";
@@ -218,11 +218,6 @@ function mayWaitForMargin({ writesData, rank }: WaitingRequest): boolean {
   return writesData && rank > RANKS.high;
 }
 
-/** Finding a flow's own rate takes several round trips, during which its other requests wait. */
-function isSlowToMeasure(roundTripMs: number, budgetMs: number): boolean {
-  return roundTripMs * MEASURED_ROUND_TRIPS > budgetMs;
-}
-
 /** The round trips that follow a request, if its transaction has `total` of them. */
 function laterRoundTrips({ existingWork: work }: Operation, total: number): number {
   return work?.isTransaction === true ? Math.max(0, total - work.roundTrips) : 0;
@@ -230,7 +225,5 @@ function laterRoundTrips({ existingWork: work }: Operation, total: number): numb
 
 /** A write should have this many times the expected queueing delay left. */
 const WRITE_MARGIN = 1.3;
-/** Requests wait for their flow's own rate only if the budget has room for this many round trips. */
-const MEASURED_ROUND_TRIPS = 8;
 /** A `queued` window may exceed its size by this factor, which can raise the latency as much. */
 const OVERSHOOT = 1.5;

@@ -32,3 +32,11 @@ export const SETTLED_INTERVALS = 10;
 export function isQueued(latencyMs: number, baseMs: number, budgetMs: number): boolean {
   return latencyMs > Math.max(baseMs * NOISE, baseMs + budgetMs * NEGLIGIBLE);
 }
+
+/** Finding a rate takes several round trips, during which other requests wait. */
+export function isSlowToMeasure(roundTripMs: number, budgetMs: number): boolean {
+  return roundTripMs * MEASURED_ROUND_TRIPS > budgetMs;
+}
+
+/** Requests wait for a rate to be measured only if the budget has room for this many round trips. */
+const MEASURED_ROUND_TRIPS = 8;

@@ -19,6 +19,7 @@ import {
   HEADROOM,
   isQueued,
   MAX_GROWTH,
+  MEMORY_BUDGETS,
   MIN_OPEN_SIZE,
   MIN_OVERLOAD_REQUESTS,
   NOISE,
@@ -57,6 +58,8 @@ export class Window {
   /** When the demand last exceeded the capacity, and when there was last a sign of a queue. */
   #excessAt = -Infinity;
   #queueAt = -Infinity;
+  /** When a request last timed out while enough were in flight to overload a store. */
+  #timedOutAt = -Infinity;
   #openedAt = 0;
   /** When the state was last confirmed, and when a request was last sent. */
   #confirmedAt = 0;
@@ -160,6 +163,7 @@ export class Window {
 
   /** Records a request that timed out and is not a straggler. */
   onTimeout(sample: Sample & Attempt, now: number): void {
+    if (this.#estimator.inFlight >= MIN_OVERLOAD_REQUESTS) this.#timedOutAt = now;
     this.#testedMs = 0;
     this.#steady.interrupt();
     this.#plateau.interrupt(now);
@@ -211,7 +215,9 @@ export class Window {
     else this.#steady.observe(this.#estimator, backlog.pending, periodMs);
     // The base may be that of the fastest requests. However, TiKV's queue also has jitter.
     const noiseMs = this.#isCongested() ? 0 : Math.min(jitterMs, baseMs);
-    this.#hasQueue = isQueued(latencyMs - noiseMs, baseMs, this.budget.ms);
+    const hasTrouble = this.#limit !== undefined || now - this.#timedOutAt < this.budget.ms * MEMORY_BUDGETS;
+    const isConclusive = hasTrouble || !this.#estimator.mayBeNoise(this.budget.ms);
+    this.#hasQueue = isConclusive && isQueued(latencyMs - noiseMs, baseMs, this.budget.ms);
     const isSteady = this.#steady.matches(backlog.pending, latencyMs);
     const keepsUp = isSteady || !this.#hasQueue;
     this.#lag.observe(this.#estimator, { keepsUp, pending: backlog.pending }, this.budget.ms, now);
