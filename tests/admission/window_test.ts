@@ -58,6 +58,31 @@ test("a short budget expires in a lane that sees only cleanup", () => {
   assert.equal(budget.ms, 5_000);
 });
 
+test("cleanup does not set the budget while calls that are late at the base keep arriving", () => {
+  const budget = new Budget();
+  budget.add(500, 1, 0);
+  for (let now = 100; now < 10_000; now += 100) {
+    budget.add(500, 700, now);
+    budget.addCleanup(5_000, now);
+    assert.equal(budget.ms, 500);
+  }
+});
+
+test("a call that is late at the base sets the budget only if no other has done so recently", () => {
+  const budget = new Budget();
+  budget.add(3_000, 700, 0);
+  budget.add(500, 700, 4_000);
+  assert.equal(budget.ms, 3_000);
+  budget.add(500, 700, 6_000);
+  assert.equal(budget.ms, 500);
+});
+
+test("one very short call does not keep the budget of those that are late at the base", () => {
+  const budget = new Budget();
+  for (let now = 0; now < 10_000; now += 100) budget.add(now === 5_000 ? 2 : 500, 700, now);
+  assert.equal(budget.ms, 500);
+});
+
 test("bursts with idle time between them are not a steady state", () => {
   const steady = new SteadyState();
   const estimator = Object.assign(new Estimator(() => 0, () => 0), { intervalMs: 30_000, latencyMs: 100 });

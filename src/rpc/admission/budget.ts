@@ -6,6 +6,8 @@ export class Budget {
   ms: number = MAX_BUDGET_MS;
   #periodMinMs = MAX_BUDGET_MS;
   #periodStartedAt = -Infinity;
+  /** When the latest request other than cleanup arrived. */
+  #requestedAt = -Infinity;
   /** The share of the recent requests that had little more time than the base latency. */
   #tightShare = 0;
   #highPriorityAt = -Infinity;
@@ -22,14 +24,17 @@ export class Budget {
 
   /** Failed calls cause cleanup, whose long timeouts must not displace theirs. */
   addCleanup(ms: number, now: number): void {
-    if (now - this.#periodStartedAt > 2 * PERIOD_MS + this.ms) this.ms = Math.min(MAX_BUDGET_MS, ms);
+    if (this.#hasExpired(this.#requestedAt, now)) this.ms = Math.min(MAX_BUDGET_MS, ms);
   }
 
   /**
-   * Ignores a request that would be late without any queue, and a minority of tight ones. Those also time out when the
-   * latency merely varies, and no limit on the others prevents that.
+   * Ignores a minority of tight requests. Those also time out when the latency merely varies, and no limit on the others
+   * prevents that. It also ignores a request that would be late at the base. If it has recently ignored all, the
+   * latest one counts, because that base may be the queue of an overload.
    */
   add(ms: number, baseMs: number, now: number): void {
+    this.#requestedAt = now;
+    if (this.#hasExpired(this.#periodStartedAt, now)) this.ms = Math.min(MAX_BUDGET_MS, ms);
     const tightMs = baseMs * TIGHT_RATIO;
     this.#tightShare += (Number(ms < tightMs) - this.#tightShare) * SHARE_GAIN;
     const isTightRare = this.#tightShare < 1 / 2 && now - this.#highPriorityAt > PERIOD_MS;
@@ -44,6 +49,11 @@ export class Budget {
     }
     this.#periodMinMs = Math.min(this.#periodMinMs, ms);
     this.ms = Math.min(this.ms, ms);
+  }
+
+  /** Whether the periods around this time are over, and their requests have ended. */
+  #hasExpired(at: number, now: number): boolean {
+    return now - at > 2 * PERIOD_MS + this.ms;
   }
 }
 

@@ -145,7 +145,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (canWaitForLock(permit.command)) this.#lockRequests--;
     if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
     if (now >= permit.expiresAt && permit.work !== undefined && !permit.command.cost.endsLocks) {
-      this.#livelock.onExpired(permit.work, this.estimator.latencyMs);
+      this.#livelock.onExpired(permit.work, this.estimator);
     }
     if (!isError) {
       this.estimator.respondedAt = now;

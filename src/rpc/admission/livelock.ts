@@ -3,6 +3,7 @@
 // other's queue for their base, and never see how many round trips a whole transaction needs.
 
 import type { Work } from "../../async/operation/work.ts";
+import type { Estimator } from "./estimator.ts";
 import { FALL_RATIO, HEADROOM, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 
 /** A store that is only slow looks the same, so it requires that no call succeeds. A limit then has nothing to lose. */
@@ -15,8 +16,13 @@ export class Livelock {
   #expiresAt = -Infinity;
 
   /** Records a request that outlived its call. It counts if the latency explains that, and not a pause or a callback. */
-  onExpired({ roundTrips, deadline, timeoutMs, elsewhereMs }: Work, latencyMs: number): void {
-    if (deadline === undefined || roundTrips < 2 || deadline.startedAt < this.#succeededAt) return;
+  onExpired(
+    { roundTrips, deadline, timeoutMs, elsewhereMs }: Work,
+    { latencyMs, arrivals }: Estimator,
+  ): void {
+    if (deadline === undefined || deadline.startedAt < this.#succeededAt) return;
+    // A first request also times out if the store is only slow. That is likelier under a usual load, or above the timeout.
+    if (roundTrips < 2 && (!arrivals.isSurge || latencyMs > timeoutMs)) return;
     // A slow link would have delayed its timestamp as much.
     if (elsewhereMs > latencyMs / 2 || latencyMs * roundTrips * HEADROOM < timeoutMs) return;
     this.#timeouts++;
