@@ -62,15 +62,17 @@ const GUARDS = [
   103,
   156,
 ];
-/** These still break rule 1; see "Where it falls short" in the manual. */
-const KNOWN_MISSES = [8];
+/** Two-phase transactions that are taken for those of a crowd. */
+const MISTAKEN = [407, 563, 690];
+/** The least shares of the scenes that break rule 1; see "Where it falls short" in the manual. */
+const KNOWN_MISSES: Record<number, number> = { 8: 0.6, 407: 0.85, 563: 0.85, 690: 0.85 };
 
-for (const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...GUARDS]) {
+for (const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...GUARDS, ...MISTAKEN]) {
   test(`an outage of an idle store costs few further calls (seed ${seed})`, SLOW, async () => {
     const scene = outageOf(seed);
     const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
     const share = countOk(on.calls) / countOk(off.calls);
-    const least = KNOWN_MISSES.includes(seed) ? 0.5 : 0.95;
+    const least = KNOWN_MISSES[seed] ?? 0.95;
     assert.ok(share >= least, `share ${share}\n${describeComparison({ scene, on, off })}`);
   });
 }
