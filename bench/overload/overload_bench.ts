@@ -28,7 +28,7 @@ Starts its own clusters, as \`deno task cluster\` does.
   --baseline-loads 1.5,10      those for client-go and with admission control off (default: the same)
   --seconds 6                  the duration of each load
   --recovery-seconds 3         the duration of the lower load after an overload
-  --timeout-ms 2000            the timeout of a call
+  --timeout-ms 2000            the timeout of a call in the open loop
   --plot FILE                  writes an SVG image`;
 
 const { values: options } = parseArgs({

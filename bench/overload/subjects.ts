@@ -72,26 +72,34 @@ export class LoadClient implements AsyncDisposable {
     return best;
   }
 
-  /** Returns the successful calls per second. */
+  /**
+   * Returns the successful calls per second. The load's timeout does not apply, because callers that need about that
+   * long would all fail on a store that is slightly slower than before.
+   */
   async closedLoopRate(callers: number, ms: number): Promise<number> {
-    const { samples } = await this.#run({ callers, phases: [{ rate: 0, ms }] });
+    const { samples } = await this.#run({
+      callers,
+      phases: [{ rate: 0, ms }],
+      timeoutMs: CAPACITY_TIMEOUT_MS,
+    });
     const endMs = samples.reduce((max, sample) => Math.max(max, sample.endMs), ms);
     return samples.filter(({ outcome }) => outcome === "ok").length / (endMs / 1_000);
   }
 
   /** Runs an open loop. */
   offer(phases: readonly Phase[]): Promise<JobResult> {
-    return this.#run({ callers: 0, phases });
+    return this.#run({ callers: 0, phases, timeoutMs: this.#timeoutMs });
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.#process.close();
   }
 
-  #run(job: Pick<Job, "callers" | "phases">): Promise<JobResult> {
-    const ms = job.phases.reduce((sum, phase) => sum + phase.ms, this.#timeoutMs);
-    return this.#process.request(JSON.stringify({ timeoutMs: this.#timeoutMs, ...job }), 2 * ms + 60_000);
+  #run(job: Job): Promise<JobResult> {
+    const ms = job.phases.reduce((sum, phase) => sum + phase.ms, job.timeoutMs);
+    return this.#process.request(JSON.stringify(job), 2 * ms + 60_000);
   }
 }
 
+const CAPACITY_TIMEOUT_MS = 60_000;
 const RUNTIME_NAMES = { deno: "Deno", bun: "Bun", node: "Node" } as const;

@@ -5,7 +5,9 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { startCluster } from "../../bench/overload/cluster.ts";
 import { offerLoad, summarize } from "../../bench/overload/open_loop.ts";
+import { LoadClient, subjectsOf } from "../../bench/overload/subjects.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import { execute } from "../../tools/gate/execute.ts";
 
@@ -23,6 +25,17 @@ test("the overload benchmark prints a row and plots a line for this client, on a
     assert.equal(readFileSync(file, "utf8").match(/<polyline points="\d+,\d+ \d+,\d+"/g)?.length, 3);
   } finally {
     rmSync(folder, { recursive: true });
+  }
+});
+
+test("the timeout applies to the offered load, and does not lower the measured capacity", async () => {
+  // This store takes 10 ms for each request.
+  await using cluster = await startCluster({ stores: 1, dataMode: "raw", isEmulated: true });
+  for (const subject of await subjectsOf("bun")) {
+    await using client = new LoadClient(subject, { workload: "raw-get", pd: cluster.pd, timeoutMs: 1 });
+    assert.ok(await client.closedLoopRate(16, 100) > 0, subject.name);
+    const { samples } = await client.offer([{ rate: 10, ms: 100 }]);
+    assert.ok(samples.every(({ outcome }) => outcome !== "ok"), subject.name);
   }
 });
 
