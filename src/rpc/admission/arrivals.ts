@@ -17,6 +17,8 @@ export class Arrivals {
   #meanCallRate = 0;
   /** The highest recent call rate that the store has sustained. */
   #sustainedCallRate = 0;
+  /** The share of the proof time that rates above the sustained one have had since a surge was last limited. */
+  #proof = 1;
   /** A leaky bucket of the calls above that rate. It has no cap, because a burst is a surge for as long as it waits. */
   #excess = 0;
   /** The pending requests of the latest interval, and their moving mean. */
@@ -81,9 +83,21 @@ export class Arrivals {
     // The first requests of an overload find no queue either, so a rate counts in full only after a while.
     const proof = Math.min(intervalMs / Math.min(this.#periodMs / 2, PROOF_MS), 1 / INTERVALS_PER_ROUND_TRIP);
     this.#meanCallRate += (this.#servedCallRate - this.#meanCallRate) * proof / 2;
-    const provenRate = remembered + this.#servedCallRate * proof;
+    if (this.#servedCallRate > remembered) this.#proof += proof;
+    const provenRate = Math.min(
+      remembered + this.#servedCallRate * proof,
+      this.#servedCallRate * this.#proof,
+    );
     this.#sustainedCallRate = Math.max(remembered, Math.min(this.#servedCallRate, provenRate));
     if (this.callRate <= this.#sustainedCallRate * NOISE) this.endSurge();
+  }
+
+  /**
+   * Records an interval under a limit. The call rate of a surge lingers in the moving mean, so the first intervals of
+   * the next overload would otherwise prove it.
+   */
+  onLimited(): void {
+    if (this.isSurge) this.#proof = 0;
   }
 
   endSurge(): void {

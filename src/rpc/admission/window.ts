@@ -199,6 +199,7 @@ export class Window {
     const { state } = this;
     const { latencyMs, jitterMs, baseMs, load, rate, usualRate } = this.#estimator;
     this.#estimator.arrivals.onBacklog(backlog.pending, this.#estimator.intervalMs);
+    if (this.#limit !== undefined) this.#estimator.arrivals.onLimited();
     this.#endUnusedLimit(backlog);
     this.#testedMs = Math.min(this.#testedMs, latencyMs + jitterMs);
     if (this.#limit?.onInterval(now) === true) {

@@ -5,30 +5,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Draw } from "../../admission/scene.ts";
 import { countOutcomes, goodput, offerLoad, WORKLOADS } from "../../helpers/offered_load.ts";
-import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+import { delay, shareCpu, TRANSACTIONS_PER_SECOND } from "../../helpers/shared_cpu.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-const TRANSACTIONS_PER_SECOND = 200;
 const SEEDS = 12;
 const { run } = WORKLOADS["optimistic transactions"];
-
-/** A read waits for a small part of the store's backlog. A write waits for all of it, and for the end of its batch. */
-function shareCpu(fixture: VirtualCluster, draw: Draw): void {
-  const { clock } = fixture;
-  const [readCost, readWait] = [draw.between(0.2, 0.35), draw.between(0.15, 0.35)];
-  let [freeAt, batchEndsAt] = [0, 0];
-  const addWork = (cost: number): number => {
-    freeAt = Math.max(freeAt, clock.now()) + cost * 1_000 / TRANSACTIONS_PER_SECOND;
-    return freeAt - clock.now();
-  };
-  delay(fixture, "KvGet", () => {
-    return addWork(readCost) * readWait * draw.between(0.5, 1.5);
-  });
-  delay(fixture, "KvPrewrite", () => {
-    const backlogMs = addWork(1 - readCost);
-    if (freeAt > batchEndsAt) batchEndsAt = freeAt + backlogMs * draw.between(0.2, 1);
-    return batchEndsAt - clock.now();
-  });
-}
 
 test(
   "a client that joins does not take the queue of the writes for distance",
@@ -131,19 +112,6 @@ for (let seed = 1; seed <= 6; seed++) {
       }, { stores: 1 });
     },
   );
-}
-
-function delay(
-  { cluster }: VirtualCluster,
-  method: "KvGet" | "KvPrewrite" | "RawPut",
-  drawMs: () => number,
-): void {
-  cluster.faults.add({ method }, {
-    type: "delay",
-    get ms(): number {
-      return drawMs();
-    },
-  });
 }
 
 test("noisy reads do not make slow writes look like a queue", { timeout: 600_000 }, async () => {
