@@ -45,6 +45,7 @@ export class Flow implements Measurement {
   /** When the newest of the served requests was sent. */
   #newestSentAt = -Infinity;
   #typicalLogMs = 0;
+  /** An error response counts in part; see `onErrorResponse()`. */
   totalServed = 0;
   servedAt: number = -Infinity;
   pauseMs = 0;
@@ -122,6 +123,15 @@ export class Flow implements Measurement {
     this.#sentAtSum += sentAt;
     const gain = this.totalServed === 1 ? 1 : Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
     this.#typicalLogMs += (Math.log(latencyMs) - this.#typicalLogMs) * gain;
+  }
+
+  /**
+   * Records a response with an error. The requests behind it have not overtaken it, but have waited for it only as far
+   * as it has passed through the store's queue.
+   */
+  onErrorResponse(sample: Sample, now: number): void {
+    if (this.latencyMs === 0 || this.isStraggler(sample)) return;
+    this.totalServed += Math.min(1, (now - sample.sentAt) / this.latencyMs);
   }
 
   /** What has explained its latency so far may have hidden a queue, and must not hide the next. */
