@@ -45,7 +45,7 @@ export class Flow implements Measurement {
   /** When the newest of the served requests was sent. */
   #newestSentAt = -Infinity;
   #typicalLogMs = 0;
-  /** An error response counts in part; see `onErrorResponse()`. */
+  /** Some responses count only in part; see `onUnmeasured()`. */
   totalServed = 0;
   servedAt: number = -Infinity;
   pauseMs = 0;
@@ -126,10 +126,10 @@ export class Flow implements Measurement {
   }
 
   /**
-   * Records a response with an error. The requests behind it have not overtaken it, but have waited for it only as far
-   * as it has passed through the store's queue.
+   * Records a response that gives no latency, because it has an error or has waited for a lock. Later requests have not
+   * overtaken it. One that is faster than the others has skipped a part of the queue, and counts that much less.
    */
-  onErrorResponse(sample: Sample, now: number): void {
+  onUnmeasured(sample: Sample, now: number): void {
     if (this.latencyMs === 0 || this.isStraggler(sample)) return;
     this.totalServed += Math.min(1, (now - sample.sentAt) / this.latencyMs);
   }

@@ -152,7 +152,7 @@ export class Lane implements Outlet<WaitingRequest> {
       // The whole backlog is sent now. If the newest calls went first, the oldest would time out behind them.
       if (this.window.onResponse(permit, now)) this.queue.forgetRejections();
       if (isServed(permit.command, outcome)) this.#onServed(permit, now);
-      else permit.flow.onErrorResponse(permit, now);
+      else permit.flow.onUnmeasured(permit, now);
     } else if (permit.isInChannel) this.#onError(permit, outcome, now);
     if (this.queue.length > 0) this.queue.dispatch(now);
   }
