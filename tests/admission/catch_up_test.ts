@@ -2,13 +2,10 @@
 // A store below its capacity freezes or slows down for about a timeout, or the client's event loop is blocked. The
 // backlog then looks like an overload, although the store has time for it.
 
-import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
-import { runScene } from "./run.ts";
+import { assertShareOfOff } from "./oracle.ts";
 import { Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
-import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 
@@ -41,10 +38,6 @@ const KNOWN_MISSES: Record<number, number> = { 3: 0.9, 10: 0.9 };
 
 for (let seed = 1; seed <= SEEDS; seed++) {
   test(`a store catches up after a disturbance (seed ${seed})`, SLOW, async () => {
-    const scene = hiccupOf(seed);
-    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
-    const share = countOk(on.calls) / countOk(off.calls);
-    const least = KNOWN_MISSES[seed] ?? 0.95;
-    assert.ok(share >= least, `share ${share}\n${describeComparison({ scene, on, off })}`);
+    await assertShareOfOff(hiccupOf(seed), KNOWN_MISSES[seed] ?? 0.95);
   });
 }

@@ -2,13 +2,10 @@
 // One of a store's two regions has no leader for longer than the timeout, while the load stays below the capacity. Its
 // requests wait in the store's queue with the others, but end with a region error.
 
-import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
-import { runScene } from "./run.ts";
+import { assertShareOfOff } from "./oracle.ts";
 import { Draw, type Scene, WORKLOADS } from "./scene.ts";
-import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 
@@ -33,10 +30,6 @@ const KNOWN_MISSES: Record<number, number> = { 1: 0.9 };
 
 for (let seed = 1; seed <= 14; seed++) {
   test(`an election does not make a store look slower than it is (seed ${seed})`, SLOW, async () => {
-    const scene = electionOf(seed);
-    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
-    const share = countOk(on.calls) / countOk(off.calls);
-    const least = KNOWN_MISSES[seed] ?? 0.98;
-    assert.ok(share >= least, `share ${share}\n${describeComparison({ scene, on, off })}`);
+    await assertShareOfOff(electionOf(seed), KNOWN_MISSES[seed] ?? 0.98);
   });
 }

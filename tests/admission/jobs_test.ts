@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk } from "./contract.ts";
 import { DEFAULT_TIMEOUT_MS, LOAD, sceneOf } from "./one_store.ts";
+import { assertShareOfOff } from "./oracle.ts";
 import { runScene } from "./run.ts";
 import { Draw, type Scene, type Workload, WORKLOADS } from "./scene.ts";
 
@@ -76,9 +77,7 @@ for (let seed = 1; seed <= 8; seed++) {
       size: draw.between(1.1, 1.4),
     };
     const scene = sceneWith(seed, { ...job, workload: "optimistic", timeouts: 1 });
-    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
-    const share = countOk(on.calls) / countOk(off.calls);
-    assert.ok(share >= 0.95, `${share}`);
+    await assertShareOfOff(scene, 0.95);
   });
 }
 

@@ -2,13 +2,10 @@
 // An idle store whose latency exceeds the timeout for a while, often just after the client has started or raised its
 // load. The timeouts then look like those of `crowd_test.ts`, but sending less does not help.
 
-import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
-import { runScene } from "./run.ts";
+import { assertShareOfOff } from "./oracle.ts";
 import { Draw, type Load, type Scene, WORKLOADS } from "./scene.ts";
-import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 
@@ -69,10 +66,6 @@ const KNOWN_MISSES: Record<number, number> = { 8: 0.6, 407: 0.85, 563: 0.85, 690
 
 for (const seed of [...Array.from({ length: SEEDS }, (_, index) => index + 1), ...GUARDS, ...MISTAKEN]) {
   test(`an outage of an idle store costs few further calls (seed ${seed})`, SLOW, async () => {
-    const scene = outageOf(seed);
-    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
-    const share = countOk(on.calls) / countOk(off.calls);
-    const least = KNOWN_MISSES[seed] ?? 0.95;
-    assert.ok(share >= least, `share ${share}\n${describeComparison({ scene, on, off })}`);
+    await assertShareOfOff(outageOf(seed), KNOWN_MISSES[seed] ?? 0.95);
   });
 }
