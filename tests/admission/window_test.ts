@@ -29,7 +29,7 @@ const NO_BACKLOG = {
 
 function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
   const estimator = new Estimator(() => 0, () => 0);
-  const window = new Window(estimator, new ManualClock());
+  const window = new Window(estimator, new ManualClock(), () => false);
   const flow = new Flow(false, false);
   const request = {
     flow,

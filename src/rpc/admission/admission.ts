@@ -33,6 +33,7 @@ export class Admission {
       onTransaction: () => this.starts.onAdmitted(),
       succeededTransactions: () => this.starts.successes,
       isCleanupUrgent: () => this.isCleanupUrgent?.() === true,
+      isProcessBehind: () => this.callQueue.isBehind,
       waitingBefore: (lane) => this.#shareOf(lane, this.callQueue.queue.length, this.starts.queue.length),
       rejectionsBefore: (lane) =>
         this.#shareOf(lane, this.callQueue.queue.totalRejections, this.starts.queue.totalRejections),

@@ -3,13 +3,23 @@
 
 import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
-import { HEADROOM, MAX_GROWTH, MIN_OPEN_SIZE, NEGLIGIBLE, NOISE, SILENT_SHARE } from "./thresholds.ts";
+import {
+  HEADROOM,
+  isSlowToMeasure,
+  MAX_GROWTH,
+  MIN_OPEN_SIZE,
+  NEGLIGIBLE,
+  NOISE,
+  SILENT_SHARE,
+} from "./thresholds.ts";
 
 export interface Burst {
   /** The size of the window. */
   readonly provenSize: number;
   /** No wait counts from before this time. */
   readonly openedAt: number;
+  /** Whether the call queue is starting it in steps. */
+  readonly hasSteps: boolean;
   readonly budgetMs: number;
   /** See `Window.nextSendAt()`. */
   readonly waitingSince: number;
@@ -18,10 +28,12 @@ export interface Burst {
 
 /** Returns when an open window sends the next request if no response arrives before. */
 export function burstSendAt(
-  { inFlight, latencyMs, floorMs, respondedAt, distanceMs }: Estimator,
-  { provenSize, openedAt, budgetMs, waitingSince, timeLeftMs }: Burst,
+  { inFlight, load, latencyMs, floorMs, respondedAt, distanceMs }: Estimator,
+  { provenSize, openedAt, hasSteps, budgetMs, waitingSince, timeLeftMs }: Burst,
 ): number {
-  const hasResponded = waitingSince < respondedAt;
+  // The lane's queue can be empty between two steps, but the next one is not a new burst.
+  const isUnderway = hasSteps && load >= MIN_OPEN_SIZE && !isSlowToMeasure(latencyMs, timeLeftMs);
+  const hasResponded = waitingSince < respondedAt + (isUnderway ? latencyMs : 0);
   // Waiting costs a round trip, so a more distant client risks more. A latency above the floor may be a queue, which is
   // no reason to send more. Once the burst has waited for a response, the responses decide.
   const riskedSize = hasResponded ? 0 : riskedSizeOf(floorMs, budgetMs);

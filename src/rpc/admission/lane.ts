@@ -39,6 +39,8 @@ export interface LaneDeps extends QueueDeps {
   readonly succeededTransactions: () => number;
   /** Whether so many background tasks are pending that the client may soon skip new ones. */
   readonly isCleanupUrgent: () => boolean;
+  /** Whether the call queue has calls left for a later step. */
+  readonly isProcessBehind: () => boolean;
   /** The part of the length, the demand and the rejections of the call queue and the start queue that a lane can expect. */
   readonly waitingBefore: (lane: Lane) => number;
   readonly demandBefore: (lane: Lane, now: number) => number;
@@ -68,7 +70,7 @@ export class Lane implements Outlet<WaitingRequest> {
     this.labels = labels;
     this.#deps = deps;
     this.estimator = new Estimator(deps.distanceMs, deps.pdLatencyMs);
-    this.window = new Window(this.estimator, deps.clock);
+    this.window = new Window(this.estimator, deps.clock, deps.isProcessBehind);
     this.lateness = new Lateness(this.estimator, this.window, this.#transactions);
     this.queue = new AdmissionQueue<WaitingRequest>(this, deps);
   }

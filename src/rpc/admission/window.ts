@@ -46,6 +46,7 @@ export class Window {
   overloadedAt: number = -Infinity;
   readonly #estimator: Estimator;
   readonly #clock: Clock;
+  readonly #isProcessBehind: () => boolean;
   readonly #silence = new Silence(this.budget);
   readonly #lag = new Lag();
   readonly #plateau = new Plateau();
@@ -65,9 +66,11 @@ export class Window {
   #confirmedAt = 0;
   #sentAt = 0;
 
-  constructor(estimator: Estimator, clock: Clock) {
+  /** @param isProcessBehind see `LaneDeps` */
+  constructor(estimator: Estimator, clock: Clock, isProcessBehind: () => boolean) {
     this.#estimator = estimator;
     this.#clock = clock;
+    this.#isProcessBehind = isProcessBehind;
   }
 
   get state(): WindowState {
@@ -96,6 +99,7 @@ export class Window {
     const burstAt = burstSendAt(this.#estimator, {
       provenSize: this.size,
       openedAt: Math.max(this.#openedAt, this.polledAt),
+      hasSteps: this.#isProcessBehind(),
       budgetMs,
       waitingSince,
       timeLeftMs,
