@@ -79,7 +79,7 @@ export function goodput(records: readonly CallRecord[], from: number, to: number
   return records.filter(isCounted).length / (to - from);
 }
 
-export function countOutcomes(records: readonly CallRecord[]): Record<string, number> {
+export function countOutcomes(records: readonly Pick<CallRecord, "outcome">[]): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const { outcome } of records) counts[outcome] = (counts[outcome] ?? 0) + 1;
   return counts;

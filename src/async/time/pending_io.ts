@@ -46,7 +46,7 @@ export function onResponseOverdue(
 const MIN_TURNS = 2;
 
 /** While it has other work, Deno polls its sockets only in every 61st turn (Tokio's `event_interval`). */
-const POLL_TURNS = "Deno" in globalThis ? 64 : MIN_TURNS;
+export const POLL_TURNS: number = "Deno" in globalThis ? 64 : MIN_TURNS;
 
 /** Bounds how much the turns beyond the minimum delay a timeout or an abort in a busy process. */
 const MAX_WAIT_MS = 100;

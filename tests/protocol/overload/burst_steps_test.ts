@@ -3,9 +3,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { POLL_TURNS } from "../../../src/async/time/pending_io.ts";
 import { kindOf } from "../../../src/errors.ts";
 import { Draw } from "../../admission/scene.ts";
-import { offerLoad } from "../../helpers/offered_load.ts";
+import { countOutcomes, offerLoad } from "../../helpers/offered_load.ts";
 import { openWithTurns } from "../../helpers/slow_turns.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
@@ -17,7 +18,7 @@ async function runBurst(seed: number, share: number): Promise<Record<string, num
   const draw = new Draw(seed);
   const timeoutMs = draw.log(500, 2_000);
   const stepMs = timeoutMs * draw.between(0.008, 0.025);
-  const counts: Record<string, number> = {};
+  let outcomes: string[] = [];
   await withVirtualCluster(async (fixture) => {
     const { cluster } = fixture;
     const rate = share * CALLS * 1_000 / timeoutMs;
@@ -25,14 +26,14 @@ async function runBurst(seed: number, share: number): Promise<Record<string, num
       cluster.setStoreCapacity(id, { serviceMs: 1_000 / rate, concurrency: 1 });
     }
     // A step takes as many turns as the runtime needs to read its sockets.
-    const client = await openWithTurns(fixture, stepMs / ("Deno" in globalThis ? 64 : 2), { timeoutMs });
+    const client = await openWithTurns(fixture, stepMs / POLL_TURNS, { timeoutMs });
     const put = (index: number) => client.raw.put(`key/${index}`, "value");
     await offerLoad(fixture, [[700_000 / timeoutMs, timeoutMs / 1_000]], put);
     cluster.faults.add({ method: "RawPut" }, { type: "delay", ms: timeoutMs * draw.between(0.08, 0.11) });
     const calls = Array.from({ length: CALLS }, (_, index) => put(index).then(() => "ok", kindOf));
-    for (const outcome of await Promise.all(calls)) counts[outcome] = (counts[outcome] ?? 0) + 1;
+    outcomes = await Promise.all(calls);
   });
-  return counts;
+  return countOutcomes(outcomes.map((outcome) => ({ outcome })));
 }
 
 // In these scenes, the lane's queue is empty between two steps. Some others, such as seed 1 at a share of 0.35, still
