@@ -129,7 +129,8 @@ class RegionRequestState<I, O> implements RegionRequest<I, O> {
   readonly options: RequestOptions;
   encoded: RegionRequest<I, O>["encoded"] = undefined;
   isRetry: boolean;
-  sentAt = 0;
+  /** If this started as an integer, Node would keep aborting the optimization of the functions that create requests. */
+  sentAt: number = -Infinity;
 
   constructor(command: Descriptor<I, O>, body: I, options: RequestOptions) {
     this.command = command;
