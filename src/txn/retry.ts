@@ -79,6 +79,7 @@ export async function runTransaction<H, T>(
       if (preparing !== undefined) await preparing;
       const value = await new CallbackRun(attempt, options, attemptOperation).start(body);
       await attempt.finish(attemptOperation);
+      attemptOperation.existingWork?.onSuccess();
       return value;
     } catch (cause) {
       if (attempt === undefined) throw cause;

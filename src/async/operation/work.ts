@@ -23,7 +23,7 @@ export class Work {
   /** When the call that made its first request began. */
   startedAt: number | undefined;
   /** The admission lane of its latest request. In any other lane, it counts as a new call. */
-  lane: object | undefined;
+  lane: { onShortTransaction(): void } | undefined;
   /** The `TransactionProfile` that has recorded its latest request. */
   profile: object | undefined;
   /** How many lanes have admitted it while they were shedding other work. */
@@ -74,6 +74,11 @@ export class Work {
   /** Registers a request that waits before the work has started in its lane. */
   addWaiting(request: WaitingRequest): void {
     (this.#waiting ??= []).push(request);
+  }
+
+  /** Records that its transaction has succeeded. */
+  onSuccess(): void {
+    if (this.roundTrips === 1) this.lane?.onShortTransaction();
   }
 
   onLateWriteResponse(hasLeftNoLock: boolean): void {

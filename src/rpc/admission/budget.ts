@@ -22,6 +22,11 @@ export class Budget {
     if (isLimited || now - this.#lowPriorityAt < PERIOD_MS) this.#highPriorityAt = now;
   }
 
+  /** Whether `onHighPriority()` has recently taken effect. */
+  hasHighPriority(now: number): boolean {
+    return now - this.#highPriorityAt <= PERIOD_MS;
+  }
+
   /** Failed calls cause cleanup, whose long timeouts must not displace theirs. */
   addCleanup(ms: number, now: number): void {
     if (this.#hasExpired(this.#requestedAt, now)) this.ms = Math.min(MAX_BUDGET_MS, ms);
@@ -37,7 +42,7 @@ export class Budget {
     if (this.#hasExpired(this.#periodStartedAt, now)) this.ms = Math.min(MAX_BUDGET_MS, ms);
     const tightMs = baseMs * TIGHT_RATIO;
     this.#tightShare += (Number(ms < tightMs) - this.#tightShare) * SHARE_GAIN;
-    const isTightRare = this.#tightShare < 1 / 2 && now - this.#highPriorityAt > PERIOD_MS;
+    const isTightRare = this.#tightShare < 1 / 2 && !this.hasHighPriority(now);
     if (ms <= baseMs || (isTightRare && ms < tightMs)) return;
     // The minimum may date from before the base was known.
     if (isTightRare && this.ms < tightMs) this.#periodStartedAt = -Infinity;

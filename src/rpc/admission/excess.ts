@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The calls of a backlog that the store has not served: those that are pending, and those that were rejected. Their
-// number keeps growing in a lasting overload, and stops growing after a burst. See `docs/contributing/admission.md`.
+// number keeps growing in a lasting overload, and stops growing after a burst or with a fixed number of callers that
+// have time. See `docs/contributing/admission.md`.
 
 import { NOISE } from "./thresholds.ts";
 
@@ -12,6 +13,20 @@ export class Excess {
   /** The number above which it has grown again, and when it last did. */
   #ceiling = 0;
   #grewAt = 0;
+  /** How many rejections of longer work the short calls that have succeeded can outweigh. */
+  #credit = 0;
+
+  /** Longer work can keep failing beside short calls that have time, but must stay a small part of the calls. */
+  onShortSuccess(): void {
+    this.#credit = Math.min(this.#credit + LONGER_SHARE, this.#ceiling * LONGER_SHARE);
+  }
+
+  /** Records a rejection of longer work, which the next `onWait()` also reports. */
+  onLongerRejection(): void {
+    if (this.#credit < 1) return;
+    this.#credit--;
+    this.#rejections--;
+  }
 
   restart(totalRejections: number, now: number): void {
     this.#startedAt = now;
@@ -36,3 +51,5 @@ export class Excess {
     return growthMs < budgetMs / 2 && now - this.#grewAt > growthMs / 2;
   }
 }
+
+const LONGER_SHARE = 1 / 4;

@@ -22,6 +22,7 @@ import {
 import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
+import { mayBeLonger, type ShortCalls } from "./short_calls.ts";
 import type { Attempt } from "./silence.ts";
 import { NEGLIGIBLE, NOISE, WRITE_SHARE } from "./thresholds.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
@@ -201,11 +202,27 @@ export class Lane implements Outlet<WaitingRequest> {
     return (started + newCalls * this.#transactions.meanRoundTrips) / this.estimator.rate;
   }
 
-  /** A longer transaction that starts close to its deadline can fail halfway, so those still go newest first. */
-  isBacklogFinite(now: number): boolean {
+  finiteBacklog(now: number): ShortCalls | undefined {
     const { state, budget } = this.window;
-    return state === "limited" && Math.round(this.#transactions.roundTrips()) === 1 &&
-      this.#excess.isBurst(budget.ms, now);
+    if (state === "open" || state === "silent" || !this.#excess.isBurst(budget.ms, now)) return undefined;
+    const { shortCalls } = this.#transactions;
+    // Without a limit, only the rejections of longer work keep a queue shedding.
+    if (shortCalls === "all") return state === "limited" ? shortCalls : undefined;
+    // Longer work of a high priority goes first, so the short calls cannot count on their share.
+    if (budget.hasHighPriority(now)) return undefined;
+    return shortCalls === "new calls" || this.queue.hasRawWrites ? shortCalls : undefined;
+  }
+
+  onRejected(waiter: WaitingRequest): void {
+    if (this.#transactions.shortCalls === "all" || !mayBeLonger(waiter)) return;
+    // A first read can be that of a longer transaction even if most calls are short.
+    if (waiter.roundTrips > 1 || !waiter.writesData) this.#excess.onLongerRejection();
+  }
+
+  /** Records a transaction that has succeeded with one round trip. */
+  onShortTransaction(): void {
+    this.#excess.onShortSuccess();
+    this.#transactions.onShortTransaction();
   }
 
   neededMs(waiter: WaitingRequest): number {
@@ -321,6 +338,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (permit.work?.isTransaction === true) permit.work.idleSince = now;
     if ((permit.work?.deadline?.at ?? Infinity) === Infinity && !permit.command.cost.endsLocks) {
       this.#successes++;
+      this.#excess.onShortSuccess();
     }
     if (permit.flow.isStraggler(permit)) return;
     if (estimator.onServed(permit, window.budget.ms, now)) {

@@ -126,6 +126,10 @@ export class WaitingRequest extends Waiter implements Attempt {
     return this.flow.writesData;
   }
 
+  override get latencyMs(): number {
+    return this.flow.typicalMs;
+  }
+
   override get lifetimeMs(): number {
     const { timeoutMs, startedAt = this.startedAt } = this.request.operation.work;
     return timeoutMs < Infinity ? timeoutMs : this.expiresAt - startedAt;

@@ -7,12 +7,13 @@ import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
 import { type AdmissionRequest, queueRankOf, type WaitingRequest } from "./lane_request.ts";
 import type { AdmissionQueue } from "./queue.ts";
+import { isShort } from "./short_calls.ts";
 import { HEADROOM, isQueued, isSlowToMeasure, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 import type { Window } from "./window.ts";
 
-type QueueState = Pick<AdmissionQueue<Waiter>, "isShedding" | "isBacklogFinite" | "started">;
+type QueueState = Pick<AdmissionQueue<Waiter>, "isShedding" | "finiteBacklog" | "started">;
 
 export class Lateness {
   readonly #estimator: Estimator;
@@ -87,10 +88,13 @@ export class Lateness {
     alternatives: number,
     queue: QueueState,
   ): number {
-    const { isShedding, isBacklogFinite } = queue;
+    const { isShedding } = queue;
+    const isBacklogFinite = isShort(waiter, queue.finiteBacklog);
     // With nothing in flight, no response could correct the estimates.
     if (this.#estimator.inFlight === 0) return 0;
-    const roundTrips = this.#transactions.roundTrips(waiter.request.operation.work.timeoutMs);
+    const roundTrips = isBacklogFinite
+      ? 1
+      : this.#transactions.roundTrips(waiter.request.operation.work.timeoutMs);
     const meanRoundTrips = Math.min(roundTrips, this.#transactions.meanRoundTrips);
     // An estimate can exceed the timeout of an attempt, but no request does.
     const attempts = waiter.flow.writesData ? 1 : roundTrips;
@@ -141,9 +145,10 @@ export class Lateness {
   lacksMargin(
     waiter: WaitingRequest,
     alternatives: number,
-    { isBacklogFinite }: QueueState,
+    { finiteBacklog }: QueueState,
     now: number,
   ): boolean {
+    const isBacklogFinite = isShort(waiter, finiteBacklog);
     const { startedAt, expiresAt } = waiter;
     const { state, budget } = this.#window;
     if ((state !== "queued" && !isBacklogFinite) || !mayWaitForMargin(waiter)) return false;

@@ -7,7 +7,8 @@
 // - While the queue is *shedding*, work that has started here goes first, then work that has started elsewhere, and
 //   then new calls. The last two go newest first, or every call would wait for its whole timeout.
 // - In three of four turns, a short new call may overtake longer work.
-// - If it sheds a *finite* backlog, they go by their deadlines. The store will have time for the newer calls afterwards.
+// - The short calls of a *finite* backlog go by their deadlines. The store will have time for the newer ones afterwards.
+//   Beside longer work, they also get the share of the turns that the store's own queue would give them.
 // - Work that another shedding lane has *chosen* leads the second group, and imposes the shedding order on any queue.
 
 import type { CallLimit, Evictable } from "../../async/operation/call_limit.ts";
@@ -18,6 +19,7 @@ import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf, Observer } from "../../observe/events.ts";
 import { Rank } from "./rank.ts";
+import { isShort, type ShortCalls } from "./short_calls.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 
 export interface QueueDeps {
@@ -35,13 +37,15 @@ export interface Outlet<W> {
   nextPassAt(waiter: W, waitingSince: number, now: number): number;
   /** How long it takes until this many calls have passed; 0 if that is unknown. */
   drainMs(count: number): number;
-  /** Whether the backlog is that of a burst, and not of a lasting overload. */
-  isBacklogFinite?(now: number): boolean;
+  /** The short calls, if their backlog is that of a burst or of a fixed number of callers, and not of a lasting overload. */
+  finiteBacklog?(now: number): ShortCalls | undefined;
   /** The time that a waiter needs after it has passed. */
   neededMs(waiter: W): number;
   /** Whether a waiter that ends locks lets the next one of another rank go first. */
   yieldsTo?(waiter: W, other: W): boolean;
   pass(waiter: W, now: number): void;
+  /** Called for a waiter that is rejected, unless it is a heartbeat. */
+  onRejected?(waiter: W): void;
   /** Creates the error of a waiter that did not pass. Without a reason, it describes the overload. */
   error(waiter: W, kind: ErrorKind, reason?: string): TikvError;
 }
@@ -51,7 +55,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** Whether some waiters cannot be served in time. */
   isShedding = false;
   /** See `Outlet`. */
-  isBacklogFinite = false;
+  finiteBacklog: ShortCalls | undefined;
   totalRejections = 0;
   /** Whether the last `admission` event had a window. */
   hasReportedWindow = false;
@@ -98,6 +102,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     return this.#ranks.reduce((sum, { started }) => sum + started, 0);
   }
 
+  /** Whether a raw write leads the new writes of a rank. */
+  get hasRawWrites(): boolean {
+    return this.#ranks.some(({ newWrite }) => newWrite !== undefined && isShort(newWrite, "raw writes"));
+  }
+
   /** The waiters that end or extend locks. */
   get cleanup(): number {
     return this.lengthUpTo(RANKS.endsLocks);
@@ -129,7 +138,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     if (this.#isDispatching) return;
     this.#isDispatching = true;
     this.#dispatchedAt = now;
-    this.isBacklogFinite = this.#outlet.isBacklogFinite?.(now) === true;
+    this.finiteBacklog = this.#outlet.finiteBacklog?.(now);
     let wakeAt = this.#rejectLate(now);
     this.isShedding = this.hasRejected(now) ||
       now + this.#outlet.drainMs(this.length) > (this.#lastExpiresAt ?? Infinity);
@@ -254,8 +263,8 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
       // Every lock must be ended, so choosing among those waiters would only keep the oldest locks in place.
       const isChoosing = index !== RANKS.endsLocks && (this.isShedding || rank?.hasChosenWork === true);
       const waiter = isChoosing
-        ? rank?.mostPromising(this.isBacklogFinite, this.#dispatchedAt)
-        : rank?.mostUrgent;
+        ? rank?.mostPromising(this.finiteBacklog, this.#dispatchedAt)
+        : rank?.next(this.finiteBacklog);
       if (waiter !== undefined) return waiter;
     }
     return undefined;
@@ -296,7 +305,10 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   #reject(waiter: W, now: number, reason?: string): void {
     // A heartbeat is retried, and does not show that any call lacks time.
     const isCounted = waiter.rank !== RANKS.heartbeat;
-    if (isCounted) this.countRejection(waiter.expiresAt - waiter.startedAt, now);
+    if (isCounted) {
+      this.countRejection(waiter.expiresAt - waiter.startedAt, now);
+      this.#outlet.onRejected?.(waiter);
+    }
     this.#remove(waiter);
     this.#deps.calls.rejections.limiter.run(() => {
       const error = this.#outlet.error(waiter, "overloaded", reason);

@@ -3,6 +3,8 @@
 
 import type { Progress } from "../../async/operation/work.ts";
 import { DeadlineHeap } from "../../async/time/deadline_heap.ts";
+import { isShort, mayBeLonger, type ShortCalls } from "./short_calls.ts";
+import { HEADROOM } from "./thresholds.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 
 export class Rank<W extends Waiter> {
@@ -25,6 +27,11 @@ export class Rank<W extends Waiter> {
   /** How many belong to work that has started in this lane. */
   get started(): number {
     return this.#groups.here.byAge.size;
+  }
+
+  /** The most urgent of the calls that begin with a write. */
+  get newWrite(): W | undefined {
+    return this.#newWrites.byDeadline.first;
   }
 
   add(waiter: W): void {
@@ -62,37 +69,66 @@ export class Rank<W extends Waiter> {
     return earlierOf(this.#groups.none, this.#newWrites).byDeadline.first;
   }
 
+  /** The waiter that goes first while the queue is not shedding. */
+  next(finiteBacklog: ShortCalls | undefined): W | undefined {
+    const first = this.mostUrgent;
+    if (first === undefined || finiteBacklog === undefined) return first;
+    // Longer work keeps its early deadline for all of its requests, so it would get more than its share.
+    const call = largerOf(this.#newWrites, this.#groups.none).byDeadline.first;
+    if (call === undefined || outlasts(call, first)) return first;
+    return this.#hasTurn(this.#fairRound(call, first, finiteBacklog)) ? call : first;
+  }
+
   /**
    * The waiter that goes first while the queue is shedding. The queue admits only as much work as it can finish, but
    * other stores can start more. If that went by its deadline, every request would be sent at its last moment.
    */
-  mostPromising(isBacklogFinite: boolean, now: number): W | undefined {
+  mostPromising(finiteBacklog: ShortCalls | undefined, now: number): W | undefined {
     const { here, elsewhere, none } = this.#groups;
-    const call = none.next(isBacklogFinite);
-    const write = this.#newWrites.next(isBacklogFinite);
+    const call = none.next(finiteBacklog);
+    const write = this.#newWrites.next(finiteBacklog);
     // A transaction that starts too late to commit would waste the turn of a write.
     const isLate = call !== undefined && write !== undefined && call.expiresAt - now <= this.#neededMs(call);
     const newCall = isLate ? write : call ?? write;
-    const first = here.byDeadline.first ?? elsewhere.next(isBacklogFinite) ?? newCall;
+    const first = here.byDeadline.first ?? elsewhere.next(finiteBacklog) ?? newCall;
     if (first === undefined) return undefined;
-    if (write !== undefined && this.#turn < this.#turnsBefore(first, write, now)) return write;
-    return call !== undefined && this.#turn < this.#turnsBefore(first, call, now) ? call : first;
+    if (write !== undefined && this.#overtakes(write, first, finiteBacklog, now)) return write;
+    return call !== undefined && this.#overtakes(call, first, finiteBacklog, now) ? call : first;
   }
 
   onPassed(): void {
-    this.#turn = (this.#turn + 1) % TURNS_PER_ROUND;
+    this.#turn++;
   }
 
   /**
-   * In how many turns of a round a new call overtakes the first waiter. Started work goes first with each of its
-   * requests, so long work could otherwise take the whole store.
+   * Whether a new call takes this turn from the first waiter. Started work goes first with each of its requests, so long
+   * work could otherwise take the whole store.
    */
-  #turnsBefore(first: W, call: W, now: number): number {
-    if (outlasts(first, call)) return canWaitFor(first, call, now) ? TURNS_PER_ROUND - 1 : 0;
-    if (!call.writesData || first.writesData) return 0;
-    // The writes of an import are the longer work, until they run out of time.
-    const oldest = this.#newWrites.byDeadline.first ?? call;
-    return outlasts(oldest, first) && canWaitFor(oldest, first, now) ? 1 : TURNS_PER_ROUND - 1;
+  #overtakes(call: W, first: W, finiteBacklog: ShortCalls | undefined, now: number): boolean {
+    const fairRound = this.#fairRound(call, first, finiteBacklog);
+    const round = Math.max(TURNS_PER_ROUND, fairRound);
+    if (outlasts(first, call)) return this.#hasTurn(round) && canWaitFor(first, call, now);
+    // The calls of an import are the longer work, until they run out of time.
+    const oldest = this.#groupOf(call).byDeadline.first ?? call;
+    const isImport = outlasts(oldest, first) && canWaitFor(oldest, first, now);
+    if (!call.writesData || first.writesData) return !isImport && this.#hasTurn(fairRound);
+    return isImport ? this.#turn % TURNS_PER_ROUND === 0 : this.#hasTurn(round);
+  }
+
+  /**
+   * Of how many turns the store's own queue would give one to the waiters outside a call's group. It is 1 unless the call
+   * is part of a finite backlog, and the first waiter may be longer work.
+   */
+  #fairRound(call: W, first: W, finiteBacklog: ShortCalls | undefined): number {
+    if (finiteBacklog === "all" || !isShort(call, finiteBacklog) || !mayBeLonger(first)) return 1;
+    // TiKV's reads do not wait behind its writes.
+    if (first.latencyMs * HEADROOM < call.latencyMs) return 1;
+    return Math.floor(this.size / Math.max(1, this.size - this.#groupOf(call).byAge.size));
+  }
+
+  /** Whether a call may overtake now, if it may in all but one turn of a round. */
+  #hasTurn(turnsPerRound: number): boolean {
+    return this.#turn % turnsPerRound < turnsPerRound - 1;
   }
 
   #groupOf({ rank, progress, writesData }: W): Group<W> {
@@ -115,8 +151,9 @@ class Group<W extends Waiter> {
   /** The one that was chosen most often first, and then the newest. */
   readonly byAge = new DeadlineHeap<Waiter["byAge"]>();
 
-  next(isBacklogFinite: boolean): W | undefined {
-    return isBacklogFinite ? this.byDeadline.first : this.byAge.first?.waiter as W | undefined;
+  next(finiteBacklog: ShortCalls | undefined): W | undefined {
+    const { first } = this.byDeadline;
+    return first === undefined || isShort(first, finiteBacklog) ? first : this.byAge.first?.waiter as W;
   }
 }
 
@@ -124,7 +161,11 @@ function earlierOf<W extends Waiter>(a: Group<W>, b: Group<W>): Group<W> {
   return a.byDeadline.size > 0 && a.byDeadline.earliestAt <= b.byDeadline.earliestAt ? a : b;
 }
 
-/** Of this many turns, one goes to the longer work. */
+function largerOf<W extends Waiter>(a: Group<W>, b: Group<W>): Group<W> {
+  return a.byAge.size >= b.byAge.size ? a : b;
+}
+
+/** Of this many turns, one goes to the longer work, unless it is a smaller part of a finite backlog's queue. */
 const TURNS_PER_ROUND = 4;
 const TIE_BREAK_MS = 0.001;
 /** Outweighs the differences in age. */

@@ -79,7 +79,7 @@ export class StartQueue implements Outlet<WaitingCall> {
 
   /** A lane's queue is empty for a moment when its waiters have all been late at once. */
   readonly #isOverloaded = (lane: Lane): boolean =>
-    (lane.isShedding && !lane.queue.isBacklogFinite) ||
+    (lane.isShedding && lane.queue.finiteBacklog === undefined) ||
     (this.queue.length > 0 && lane.window.state === "limited" &&
       lane.queue.hasRejected(this.#deps.clock.now()));
 }

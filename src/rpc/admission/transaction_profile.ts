@@ -5,6 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Work } from "../../async/operation/work.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { FAST_GAIN, RoundTrips } from "./round_trips.ts";
+import type { ShortCalls } from "./short_calls.ts";
 
 export class TransactionProfile {
   readonly #roundTrips = new RoundTrips();
@@ -14,6 +15,8 @@ export class TransactionProfile {
   #weight = 1;
   /** The share of the recent round trips that were the first of their call. */
   #firstShare = 1;
+  /** The share of the recent transactions that have begun a second round trip, instead of succeeding with their first. */
+  #continuedShare = 1;
   #updatedAt = 0;
   /** How many round trips of a transaction have begun in another lane and included this one, and the latest of them. */
   readonly #joined = new WeakMap<Work, { readonly count: number; readonly latest: number }>();
@@ -31,6 +34,11 @@ export class TransactionProfile {
   /** The round trips of the lane's mean call. Unlike `roundTrips()`, a few long transactions hardly raise it. */
   get meanRoundTrips(): number {
     return Math.min(this.roundTrips(), 1 / this.#firstShare);
+  }
+
+  get shortCalls(): ShortCalls {
+    if (Math.round(this.roundTrips()) === 1) return "all";
+    return this.#continuedShare < 1 / 2 ? "new calls" : "raw writes";
   }
 
   countRoundTrip(isFirst: boolean): void {
@@ -55,9 +63,15 @@ export class TransactionProfile {
     this.#weight += (weight - this.#weight) * MEAN_GAIN;
     const roundTrips = idleSince === undefined ? this.#countJoined(work) : ++work.roundTrips;
     this.countRoundTrip(roundTrips === 1);
+    if (roundTrips === 2) this.#continuedShare = Math.min(1, this.#continuedShare + FIRST_SHARE_GAIN);
     this.#roundTrips.observe(roundTrips, timeoutMs, now);
     this.elsewhereMs *= 1 - age;
     if (cost.writesData) this.elsewhereMs += (work.elsewhereMs - this.elsewhereMs) * FAST_GAIN;
+  }
+
+  /** Records a transaction that has succeeded with one round trip. */
+  onShortTransaction(): void {
+    this.#continuedShare *= 1 - FIRST_SHARE_GAIN;
   }
 
   /** The time that a call can spend on one round trip. */

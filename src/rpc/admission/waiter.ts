@@ -60,6 +60,11 @@ export class Waiter implements HeapEntry, AbortListener {
     return false;
   }
 
+  /** The typical latency of its kind of request; 0 if unknown. */
+  get latencyMs(): number {
+    return 0;
+  }
+
   /** The timeout of its work. If that has none, as a scan does, it is the time from its start to `expiresAt`. */
   get lifetimeMs(): number {
     return this.expiresAt - this.startedAt;
