@@ -4,31 +4,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { countOk } from "./contract.ts";
-import { LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
-import { Draw, type Load, type Scene, type Workload, WORKLOADS } from "./scene.ts";
+import type { Load, Scene } from "./scene.ts";
+import { StoreMix } from "./store_mix.ts";
 
 const SLOW = { timeout: 300_000 };
 /** The requests that the store serves within the timeout of a short call. */
 const PER_TIMEOUT = 300;
 
 /** Draws a store, and builds loads whose times are multiples of the short calls' timeout. */
-class Mix {
-  readonly draw: Draw;
-  readonly timeoutMs: number;
-  readonly #seed: number;
-
+class Mix extends StoreMix {
   constructor(seed: number) {
-    this.#seed = seed;
-    this.draw = new Draw(seed);
-    this.timeoutMs = this.draw.log(600, 2_000);
-  }
-
-  /** @param share the part of the store's capacity that the calls need */
-  calls(workload: Workload, share: number, from = 0, to = 8): Load {
-    const { timeoutMs } = this;
-    const pace = { rate: share * PER_TIMEOUT * 1_000 / timeoutMs / WORKLOADS[workload].requests };
-    return { ...LOAD, workload, timeoutMs, from: from * timeoutMs, to: to * timeoutMs, pace };
+    super(seed, (draw) => ({ timeoutMs: draw.log(600, 2_000), perTimeout: PER_TIMEOUT, timeouts: 8 }));
   }
 
   job({ callers, reads, timeouts }: { callers: number; reads: number; timeouts: number }): Load {
@@ -39,17 +26,6 @@ class Mix {
       timeoutMs: timeouts * this.timeoutMs,
       pace,
     };
-  }
-
-  scene(loads: readonly Load[]): Scene {
-    const capacity = PER_TIMEOUT * 1_000 / this.timeoutMs;
-    return sceneOf({
-      seed: this.#seed,
-      capacity,
-      clients: [true],
-      roundTripMs: this.draw.log(0.3, 5),
-      loads,
-    });
   }
 }
 

@@ -7,10 +7,10 @@ import { test } from "node:test";
 import { Rank } from "../../src/rpc/admission/rank.ts";
 import { RANKS, Waiter } from "../../src/rpc/admission/waiter.ts";
 import { countOkInSecondHalf } from "./contract.ts";
-import { LOAD, sceneOf } from "./one_store.ts";
 import { assertShareOfOff } from "./oracle.ts";
 import { type Call, runScene } from "./run.ts";
-import { Draw, type Load, type Scene, type Workload, WORKLOADS } from "./scene.ts";
+import { type Load, type Workload, WORKLOADS } from "./scene.ts";
+import { StoreMix } from "./store_mix.ts";
 
 const SLOW = { timeout: 300_000 };
 const SEEDS = 12;
@@ -19,53 +19,30 @@ const TIMEOUTS = 6;
 const LIVELOCKED_SEED = 4;
 
 /** Draws a store, and builds loads whose sizes are parts of what it serves within the timeout. */
-class Mix {
-  readonly draw: Draw;
-  readonly short: Workload;
-  readonly long: Workload;
-  readonly perTimeout: number;
-  readonly #timeoutMs: number;
-  readonly #seed: number;
+class Mix extends StoreMix {
+  readonly short: Workload = this.draw.pick(["raw put", "write", "read"]);
+  readonly long: Workload = this.draw.pick(["long", "long", "optimistic", "pessimistic"]);
 
   constructor(seed: number) {
-    const draw = this.draw = new Draw(seed);
-    this.#seed = seed;
-    this.#timeoutMs = draw.log(400, 3_000);
-    this.perTimeout = draw.log(150, 400);
-    this.short = draw.pick(["raw put", "write", "read"]);
-    this.long = draw.pick(["long", "long", "optimistic", "pessimistic"]);
-  }
-
-  steady(workload: Workload, size: number): Load {
-    const rate = size * this.perTimeout / WORKLOADS[workload].requests * 1_000 / this.#timeoutMs;
-    const to = TIMEOUTS * this.#timeoutMs;
-    return { ...LOAD, workload, timeoutMs: this.#timeoutMs, from: 0, to, pace: { rate } };
+    super(
+      seed,
+      (draw) => ({ timeoutMs: draw.log(400, 3_000), perTimeout: draw.log(150, 400), timeouts: TIMEOUTS }),
+    );
   }
 
   callers(workload: Workload, size: number): Load {
     const callers = Math.ceil(size * this.perTimeout / WORKLOADS[workload].requests);
-    return { ...this.steady(workload, 0), pace: { callers } };
+    return { ...this.calls(workload, 0), pace: { callers } };
   }
 
-  burst(workload: Workload, size: number, from = this.#timeoutMs): Load {
-    return { ...this.steady(workload, size * 100), from, to: from + this.#timeoutMs / 100 };
+  burst(workload: Workload, size: number, from = this.timeoutMs): Load {
+    return { ...this.calls(workload, size * 100), from, to: from + this.timeoutMs / 100 };
   }
 
   /** The part of the capacity that the successful calls of a load have used in its second half. */
   goodput(calls: readonly Call[], load: Load): number {
     const served = countOkInSecondHalf(calls.filter((call) => call.load === load), load.to);
     return served * WORKLOADS[load.workload].requests / (TIMEOUTS / 2 * this.perTimeout);
-  }
-
-  scene(loads: readonly Load[]): Scene {
-    const capacity = this.perTimeout * 1_000 / this.#timeoutMs;
-    return sceneOf({
-      seed: this.#seed,
-      capacity,
-      clients: [true],
-      roundTripMs: this.draw.log(0.3, 5),
-      loads,
-    });
   }
 }
 
@@ -97,7 +74,7 @@ test("writes get their share beside longer work only if its reads are as slow as
 for (let seed = 1; seed <= SEEDS; seed++) {
   test(`a burst does not make a lasting overload look finite (seed ${seed})`, SLOW, async () => {
     const mix = new Mix(seed);
-    const long = mix.steady("two phases", mix.draw.between(1.5, 3));
+    const long = mix.calls("two phases", mix.draw.between(1.5, 3));
     const scene = mix.scene([long, mix.burst(mix.short, mix.draw.between(0.5, 2), 0)]);
     const { calls } = await runScene(scene, true);
     const goodput = mix.goodput(calls, long);
@@ -110,7 +87,7 @@ for (let seed = 1; seed <= SEEDS; seed++) {
     async () => {
       const mix = new Mix(seed);
       const callers = mix.callers(mix.short, mix.draw.between(0.4, 0.75));
-      const scene = mix.scene([callers, mix.steady(mix.long, mix.draw.between(0.05, 0.25))]);
+      const scene = mix.scene([callers, mix.calls(mix.long, mix.draw.between(0.05, 0.25))]);
       const { calls } = await runScene(scene, true);
       assert.equal(calls.filter(({ load, outcome }) => load === callers && outcome !== "ok").length, 0);
       await assertShareOfOff(scene, 0.95);
@@ -140,7 +117,7 @@ for (let seed = 1; seed <= SEEDS; seed++) {
     const mix = new Mix(seed);
     const long = mix.callers(mix.long, mix.draw.between(1.5, 3));
     const { calls } = await runScene(
-      mix.scene([long, mix.steady(mix.short, mix.draw.between(0.02, 0.1))]),
+      mix.scene([long, mix.calls(mix.short, mix.draw.between(0.02, 0.1))]),
       true,
     );
     const goodput = mix.goodput(calls, long);
