@@ -45,17 +45,19 @@ test("completed calls retain no memory", async () => {
   await using cluster = await Playground.start();
   await using client = await connectAndFill(cluster);
   const { raw } = client;
-  const calls = async (): Promise<void> => {
-    for (let round = 0; round < 100; round++) {
+  const calls = async (count: number): Promise<void> => {
+    for (let started = 0; started < count; started += 50) {
       const gets = Array.from({ length: 25 }, () => raw.get("none"));
       const scans = Array.from({ length: 25 }, () => raw.scan({}, { limit: 2 }).toArray());
       await Promise.all([...gets, ...scans]);
     }
   };
-  await calls();
+  await calls(5_000);
   const before = await usedBytes();
-  await calls();
-  const bytesPerItem = (await usedBytes() - before) / 5_000;
+  // The heap also holds compiled code, which can grow by a few hundred kilobytes at any time.
+  const count = 50_000;
+  await calls(count);
+  const bytesPerItem = (await usedBytes() - before) / count;
   // One leaked object per call would exceed this.
-  assert.ok(bytesPerItem < 40, `a call keeps ${bytesPerItem} bytes`);
+  assert.ok(bytesPerItem < 24, `a call keeps ${bytesPerItem} bytes`);
 });
