@@ -160,6 +160,7 @@ class PublicCall {
     if (limit === undefined || refusal === undefined) {
       this.#limit = limit;
       running?.enter();
+      this.#countManual(1);
       return undefined;
     }
     // An overloaded client may refuse ten calls for each that it serves, so this path does not even throw.
@@ -171,13 +172,14 @@ class PublicCall {
   async run<R, T>(work: CallWork<R, T>): Promise<T> {
     const client = this.#client;
     let response: R | undefined;
+    let deadline: Deadline | undefined;
     try {
       const queue = client.settings.admissionControl && this.#queue()?.mustWait(this.#priority) === true
         ? this.#queue()
         : undefined;
       const delay = queue === undefined ? this.#pacer()?.enter() : undefined;
       if (delay !== undefined) await delay;
-      const deadline = this.#startTimeout();
+      deadline = this.#startTimeout();
       // Wait before the operation exists, which saves memory for each of many waiting calls.
       const turn = queue === undefined
         ? this.#gate?.enter(deadline, this.#priority)
@@ -205,6 +207,9 @@ class PublicCall {
       }
     } catch (error) {
       const failure = this.#fail(error);
+      if (deadline !== undefined && this.#isLate(deadline, error)) {
+        client.running?.limit?.onLateCall?.(deadline.startedAt);
+      }
       if (this.#error === "overloaded") await client.running?.limit?.rejections.nextTurn();
       throw this.#pageCancelReason === undefined ? withCallerFrames(failure) : failure;
     } finally {
@@ -245,8 +250,26 @@ class PublicCall {
       this.#gate?.onSuccess();
     }
     this.#limit?.leave();
+    this.#countManual(-1);
     this.#client.running?.leave();
     this.#emit();
+  }
+
+  /** Whether it belongs to a transaction that its caller commits, for which no enclosing call counts. */
+  get #isManual(): boolean {
+    return this.#client.work?.timeoutMs === Infinity && this.#client.isInternal !== true;
+  }
+
+  #countManual(change: number): void {
+    const limit = this.#isManual ? this.#client.running?.limit : undefined;
+    if (limit !== undefined) limit.manualCalls += change;
+  }
+
+  /** Whether one of the application's own calls has failed for lack of time. */
+  #isLate(deadline: Deadline, error: unknown): boolean {
+    if ((this.#limit === undefined && !this.#isManual) || error === this.#pageCancelReason) return false;
+    const kind = this.#error;
+    return kind === "overloaded" || kind === "timeout" || kind === "undetermined" || deadline.isAborted;
   }
 
   #enter(limit: CallLimit): TikvError | undefined {

@@ -30,11 +30,6 @@ class Mix extends StoreMix {
     );
   }
 
-  callers(workload: Workload, size: number): Load {
-    const callers = Math.ceil(size * this.perTimeout / WORKLOADS[workload].requests);
-    return { ...this.calls(workload, 0), pace: { callers } };
-  }
-
   burst(workload: Workload, size: number, from = this.timeoutMs): Load {
     return { ...this.calls(workload, size * 100), from, to: from + this.timeoutMs / 100 };
   }

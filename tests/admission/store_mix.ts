@@ -35,6 +35,12 @@ export class StoreMix {
     return { ...LOAD, workload, timeoutMs, from: from * timeoutMs, to: to * timeoutMs, pace };
   }
 
+  /** @param size the part of the timeout that each call takes if all are served in order */
+  callers(workload: Workload, size: number, from = 0, to: number = this.#timeouts): Load {
+    const callers = Math.ceil(size * this.perTimeout / WORKLOADS[workload].requests);
+    return { ...this.calls(workload, 0, from, to), pace: { callers } };
+  }
+
   scene(loads: readonly Load[]): Scene {
     const capacity = this.perTimeout * 1_000 / this.timeoutMs;
     return sceneOf({

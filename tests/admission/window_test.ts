@@ -24,6 +24,7 @@ const NO_BACKLOG = {
   isShedding: false,
   hasRejected: false,
   isLivelocked: false,
+  hasFixedCallers: false,
   roundTrips: 1,
 };
 
@@ -250,6 +251,7 @@ test("the first calls of many callers do not count as a sustained rate", () => {
     isShedding: false,
     hasRejected: false,
     isLivelocked: false,
+    hasFixedCallers: false,
     roundTrips: 1,
   };
   let now = 0;

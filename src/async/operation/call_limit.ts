@@ -25,6 +25,10 @@ export class CallLimit {
   readonly rejections: Rejections;
   /** The queues that are not empty. */
   readonly queues: Set<Evictable> = new Set();
+  /** The pending calls of transactions that their callers commit. They do not count toward the limit. */
+  manualCalls = 0;
+  /** Called with the start time of each of the `callers` that is rejected, times out or is aborted. */
+  onLateCall: ((startedAt: number) => void) | undefined;
   readonly #options: CallLimitOptions;
   #pending = 0;
   /**
@@ -37,6 +41,11 @@ export class CallLimit {
   constructor(options: CallLimitOptions) {
     this.#options = options;
     this.rejections = new Rejections(options.clock);
+  }
+
+  /** The pending calls that the application has started itself. */
+  get callers(): number {
+    return this.#pending + this.manualCalls;
   }
 
   /** Counts a call until `leave()`, or returns its error if there is no room. */

@@ -6,6 +6,7 @@
 import type { Operation } from "../../async/operation/operation.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { CallQueue } from "./call_queue.ts";
+import { FixedCallers } from "./fixed_callers.ts";
 import { Lane, type LaneDeps } from "./lane.ts";
 import type { AdmissionRequest } from "./lane_request.ts";
 import type { QueueDeps } from "./queue.ts";
@@ -23,13 +24,23 @@ export class Admission {
 
   constructor(deps: QueueDeps & Pick<LaneDeps, "distanceMs" | "pdLatencyMs">) {
     this.callQueue = new CallQueue(deps);
+    const fixedCallers = new FixedCallers({
+      callers: () => deps.calls.callers,
+      backlog: (now) => ({
+        pending: this.#lanes.reduce((sum, { pending }) => sum + pending, 0),
+        inOrderMs: this.#lanes.reduce((ms, lane) => Math.max(ms, lane.inOrderMs(now)), 0),
+      }),
+    });
+    deps.calls.onLateCall = (startedAt) => fixedCallers.onLateCall(startedAt);
     this.starts = new StartQueue({
       ...deps,
+      fixedCallers,
       isEveryLane: (matches) => this.#isEveryLane(matches),
       transactionMs: (timeoutMs) => this.#transactionMs(timeoutMs),
     });
     this.#deps = {
       ...deps,
+      fixedCallers,
       onTransaction: () => this.starts.onAdmitted(),
       succeededTransactions: () => this.starts.successes,
       isCleanupUrgent: () => this.isCleanupUrgent?.() === true,
@@ -92,10 +103,13 @@ export class Admission {
 
   /** Fails the waiting calls and requests. */
   close(): void {
-    const lanes = [...this.#stores.values()].flatMap(({ reads, writes }) => [reads, writes]);
-    for (const { queue } of [this.callQueue, this.starts, ...lanes]) {
+    for (const { queue } of [this.callQueue, this.starts, ...this.#lanes]) {
       queue.failAll("closed", "the client is closed");
     }
+  }
+
+  get #lanes(): Lane[] {
+    return [...this.#stores.values()].flatMap(({ reads, writes }) => [reads, writes]);
   }
 
   #shareOf({ labels }: Lane, calls: number, transactions: number): number {

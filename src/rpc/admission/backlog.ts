@@ -15,6 +15,8 @@ export interface Backlog {
   readonly hasRejected: boolean;
   /** See `Livelock`. */
   readonly isLivelocked: boolean;
+  /** See `FixedCallers.isConfirmed`. */
+  readonly hasFixedCallers: boolean;
   /** How many times the latency each of their calls takes. */
   readonly roundTrips: number;
 }

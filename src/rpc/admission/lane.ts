@@ -80,6 +80,11 @@ export class Lane implements Outlet<WaitingRequest> {
     return this.estimator.inFlight + this.queue.length === 0;
   }
 
+  /** The requests in flight and waiting, and the calls that it can expect from the queues before it. */
+  get pending(): number {
+    return this.estimator.inFlight + this.queue.length + this.#deps.waitingBefore(this);
+  }
+
   /** Whether the store serves all that it can, and the requests that wait will not all be sent in time. */
   get isShedding(): boolean {
     return this.window.state === "limited" && this.queue.length > 0 && this.queue.isShedding;
@@ -204,13 +209,26 @@ export class Lane implements Outlet<WaitingRequest> {
 
   finiteBacklog(now: number): ShortCalls | undefined {
     const { state, budget } = this.window;
-    if (state === "open" || state === "silent" || !this.#excess.isBurst(budget.ms, now)) return undefined;
+    if (state === "open" || state === "silent") return undefined;
     const { shortCalls } = this.#transactions;
+    // Fixed callers are already served in order, but the short ones still need their share beside longer work.
+    const needsShare = shortCalls !== "all" && this.#hasFixedCallers;
+    if (!needsShare && !this.#excess.isBurst(budget.ms, now)) return undefined;
     // Without a limit, only the rejections of longer work keep a queue shedding.
     if (shortCalls === "all") return state === "limited" ? shortCalls : undefined;
     // Longer work of a high priority goes first, so the short calls cannot count on their share.
     if (budget.hasHighPriority(now)) return undefined;
     return shortCalls === "new calls" || this.queue.hasRawWrites ? shortCalls : undefined;
+  }
+
+  /** How long a call would take behind all pending calls. It is 0 if none waits. */
+  inOrderMs(now: number): number {
+    if (this.queue.length === 0) return 0;
+    if (this.window.state === "silent") return Infinity;
+    const { meanRoundTrips, elsewhereMs } = this.#transactions;
+    const { pending } = this;
+    const ms = Math.min(pending / this.estimator.rate, this.window.liftedMs(pending, now));
+    return ms * meanRoundTrips + elsewhereMs;
   }
 
   onRejected(waiter: WaitingRequest): void {
@@ -263,8 +281,8 @@ export class Lane implements Outlet<WaitingRequest> {
     return withoutStackTrace(() => unsentError(kind, message, { code, context: { method, address } }));
   }
 
-  get #pending(): number {
-    return this.estimator.inFlight + this.queue.length + this.#deps.waitingBefore(this);
+  get #hasFixedCallers(): boolean {
+    return this.#deps.fixedCallers?.isConfirmed === true;
   }
 
   /** How many other calls could use the place of a waiter. */
@@ -291,7 +309,7 @@ export class Lane implements Outlet<WaitingRequest> {
     const rejections = queue.totalRejections + this.#deps.rejectionsBefore(this);
     if (queue.length === 0 && !queue.hasRejected(now)) this.#excess.restart(rejections, now);
     // The background commits of a burst would make it look like a lasting overload.
-    this.#excess.onWait(this.#pending - queue.cleanup + 1, rejections, now);
+    this.#excess.onWait(this.pending - queue.cleanup + 1, rejections, now);
   }
 
   #attemptOf({ command, priority, operation, attemptTimeoutMs, regionId }: AdmissionRequest): Attempt {
@@ -343,7 +361,7 @@ export class Lane implements Outlet<WaitingRequest> {
     if (permit.flow.isStraggler(permit)) return;
     if (estimator.onServed(permit, window.budget.ms, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
-      const pending = this.#pending;
+      const { pending } = this;
       const hasRejected = queue.hasRejected(now);
       const isShedding = this.isShedding || hasRejected;
       const roundTrips = this.#transactions.weightedRoundTrips();
@@ -361,6 +379,7 @@ export class Lane implements Outlet<WaitingRequest> {
         isShedding,
         hasRejected,
         isLivelocked,
+        hasFixedCallers: this.#hasFixedCallers,
         roundTrips,
       }, now);
     }

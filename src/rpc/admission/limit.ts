@@ -47,6 +47,11 @@ export class Limit {
     this.#restart(now);
   }
 
+  /** Whether it has found a latency that yielding does not lower. */
+  get hasAdopted(): boolean {
+    return this.#adoptedMs > this.#estimator.floorMs;
+  }
+
   /** The square root favors small windows, so that the shares of equal clients converge. */
   get size(): number {
     if (this.#isDraining) return this.rate * (this.#baseMs + (this.#targetMs - this.#baseMs) * DRAINED_QUEUE);
@@ -87,9 +92,9 @@ export class Limit {
 
   /** Tests whether a latency above the floor's target is a queue. */
   drainIfDue(backlog: Backlog, now: number, wallNow: number): void {
-    const { latencyMs, floorMs, intervalMs } = this.#estimator;
+    const { latencyMs, intervalMs } = this.#estimator;
+    const { hasAdopted } = this;
     const budgetMs = this.#sharedBudgetMs;
-    const hasAdopted = this.#adoptedMs > floorMs;
     this.#drains.observe(backlog, latencyMs, hasAdopted);
     const isAboveTarget = hasAdopted || now - this.#metAt > budgetMs;
     if (this.#isInBriefDrain || !isAboveTarget || !this.#drains.isDue(budgetMs, intervalMs, wallNow)) return;
@@ -168,7 +173,7 @@ export class Limit {
 
   #adopt(now: number): void {
     // A latency that has outgrown an adopted one is a growing queue, in which a higher rate would cause timeouts.
-    const hasGrown = this.#adoptedMs > this.#estimator.floorMs;
+    const hasGrown = this.hasAdopted;
     this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
     if (this.#isDraining) this.#drains.onDrainFailed(this.#adoptedMs);

@@ -9,6 +9,7 @@
 // - In three of four turns, a short new call may overtake longer work.
 // - The short calls of a *finite* backlog go by their deadlines. The store will have time for the newer ones afterwards.
 //   Beside longer work, they also get the share of the turns that the store's own queue would give them.
+// - The calls of a fixed number of callers that have time go oldest first, even while the queue is shedding.
 // - Work that another shedding lane has *chosen* leads the second group, and imposes the shedding order on any queue.
 
 import type { CallLimit, Evictable } from "../../async/operation/call_limit.ts";
@@ -18,6 +19,7 @@ import type { Clock } from "../../async/time/clock.ts";
 import { DeadlineTimer } from "../../async/time/deadline_timer.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf, Observer } from "../../observe/events.ts";
+import type { FixedCallers } from "./fixed_callers.ts";
 import { Rank } from "./rank.ts";
 import { isShort, type ShortCalls } from "./short_calls.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
@@ -26,6 +28,8 @@ export interface QueueDeps {
   readonly clock: Clock;
   readonly observer: Observer | undefined;
   readonly calls: CallLimit;
+  /** Absent in the call queue, which is limited by the process and not by a store. */
+  readonly fixedCallers?: FixedCallers;
   readonly onRejected: (error: TikvError) => void;
 }
 
@@ -125,6 +129,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     }
     this.#bytes += waiter.bytes;
     waiter.queuedAt = now;
+    waiter.orderAt = this.#deps.fixedCallers?.onWait(waiter, now) ?? waiter.startedAt;
     waiter.queue = this;
     waiter.onTurn = onTurn;
     this.#ranks[waiter.rank]?.add(waiter);
@@ -174,7 +179,8 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
 
   /** Whether a waiter was rejected recently. That keeps the queue shedding, so that its order is stable. */
   hasRejected(now: number): boolean {
-    return now - this.#rejections.at < 2 * this.#rejections.memoryMs;
+    const { at, memoryMs } = this.#rejections;
+    return now - at < 2 * memoryMs || this.#deps.fixedCallers?.hasPostponed(at, now) === true;
   }
 
   /** Records the rejection of a call, whether or not it has waited. */
@@ -198,6 +204,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     const waiter = this.#ranks.findLast((rank) => rank.leastPromising !== undefined)?.leastPromising;
     if (waiter === undefined) return false;
     const now = this.#deps.clock.now();
+    this.#deps.fixedCallers?.onEvicted();
     this.#reject(waiter, now, 'the client has reached "maxPendingCalls"');
     this.#settle(now);
     return true;

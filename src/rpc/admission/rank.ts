@@ -38,7 +38,7 @@ export class Rank<W extends Waiter> {
     const { byDeadline, byAge } = this.#groupOf(waiter);
     // Transactions with the same deadline would otherwise take turns, and all be unfinished when it passes.
     byDeadline.add(waiter, waiter.expiresAt - waiter.roundTrips * TIE_BREAK_MS);
-    byAge.add(waiter.byAge, -waiter.startedAt - waiter.timesChosen * CHOICE_MS);
+    byAge.add(waiter.byAge, -waiter.orderAt - waiter.timesChosen * CHOICE_MS);
     this.size++;
   }
 

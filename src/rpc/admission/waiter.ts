@@ -39,6 +39,8 @@ export class Waiter implements HeapEntry, AbortListener {
   /** Its entry in the heap that is ordered by age. */
   readonly byAge: HeapEntry & { readonly waiter: Waiter } = { heapIndex: -1, waiter: this };
   queuedAt = 0;
+  /** The start time by which it is ordered in `byAge`; see `FixedCallers.onWait()`. */
+  orderAt = 0;
   /** Set only while it waits. */
   queue: { cancel(waiter: Waiter): void } | undefined;
   onTurn: ((error?: TikvError) => void) | undefined;

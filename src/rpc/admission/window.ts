@@ -62,6 +62,8 @@ export class Window {
   /** When a request last timed out while enough were in flight to overload a store. */
   #timedOutAt = -Infinity;
   #openedAt = 0;
+  /** When a limit was last lifted for a fixed number of callers. */
+  #liftedAt = -Infinity;
   /** When the state was last confirmed, and when a request was last sent. */
   #confirmedAt = 0;
   #sentAt = 0;
@@ -234,7 +236,7 @@ export class Window {
     // The rest of a job may fit into a whole budget, but no longer has that much time.
     const isLate = backlog.isLate && this.#limit !== undefined && this.#hasQueue;
     if (isLate && !isSteady) this.#excessAt = now;
-    const isBounded = !isLate && this.#isBounded(backlog, now);
+    const isBounded = this.#liftsLimit(backlog, now) || (!isLate && this.#isBounded(backlog, now));
     if (!isSteady && !isBounded) this.#detectExcess(backlog, now);
     this.#estimator.settleBase(state === "open" && !this.#hasQueue);
     if (!isBounded && this.#needsLimit(backlog, now)) {
@@ -260,6 +262,36 @@ export class Window {
       this.#isCongested() ? 0 : usualRate * this.#allowedMs(),
       MIN_OVERLOAD_REQUESTS,
     );
+  }
+
+  /**
+   * The latency if this many requests were sent behind the queue of other clients. It is `Infinity` if no limit has found
+   * such a queue, or if they would not fit into the budget.
+   */
+  liftedMs(pending: number, now: number): number {
+    return this.#isBehindOthers(now) && this.#fits(pending) ? this.#estimator.latencyAt(pending) : Infinity;
+  }
+
+  /** Under a limit, fixed callers that would all have time without it only lose their share to other clients. */
+  #liftsLimit({ hasFixedCallers, hasRejected, pending }: Backlog, now: number): boolean {
+    if (!hasFixedCallers || !this.#fits(pending)) return false;
+    const isHolding = this.#limit !== undefined && pending > this.#estimator.inFlight;
+    // Rejections are also what keeps the number of calls fixed in a mild overload.
+    if (isHolding && (!hasRejected || this.#isBehindOthers(now))) this.#liftedAt = now;
+    return this.#isLifted(now);
+  }
+
+  #fits(pending: number): boolean {
+    return this.#estimator.latencyAt(pending) * NOISE < this.budget.ms;
+  }
+
+  #isBehindOthers(now: number): boolean {
+    return this.#isLifted(now) || (this.#limit?.hasAdopted === true && this.#hasQueue);
+  }
+
+  /** The rate shows the share of the store that the callers get only after they have all been sent and served. */
+  #isLifted(now: number): boolean {
+    return now - this.#liftedAt < LIFTED_BUDGETS * this.budget.ms;
   }
 
   /** A limit that outlasted its overload would take the next rise in latency for more of the same. */
@@ -355,6 +387,7 @@ export class Window {
 
 const RESERVE = 0.45;
 const EXIT_RATIO = 0.55;
+const LIFTED_BUDGETS = 2;
 const HICCUP_ROUND_TRIPS = 4;
 const WAITING_PROBE_DELAY = 1.5;
 const QUIET_MS = 1_000;

@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+// Detects a fixed number of callers whose calls all have time if they are served in order. While the newest call goes
+// first, the same few callers take every turn, so the rejections of the others would never end. See
+// `docs/contributing/admission.md`.
+
+import { HEADROOM, NOISE } from "./thresholds.ts";
+import { RANKS, type Waiter } from "./waiter.ts";
+
+export interface FixedCallersDeps {
+  /** The pending calls of the whole client. */
+  readonly callers: () => number;
+  /** The requests that are pending in all lanes, and the highest `Lane.inOrderMs()`. */
+  readonly backlog: (now: number) => { readonly pending: number; readonly inOrderMs: number };
+}
+
+export class FixedCallers {
+  readonly #deps: FixedCallersDeps;
+  /** The calls that have started since then are served in order. */
+  #inOrderSince = Infinity;
+  /** Calls that end together leave a gap until they are replaced, so a period keeps its highest number. */
+  #period = { startedAt: 0, callers: 0, timeoutMs: Infinity };
+  /** The number of callers that the latest periods have had in common, and how many periods those are. */
+  #level = { callers: 0, periods: 0 };
+  /** A moving mean of `inOrderMs` as a part of the timeout. */
+  #usedTime = 1;
+  /** How many periods have begun in order. */
+  #orderedPeriods = 0;
+  /** How many of the calls that are served in order have run out of time, within about a timeout. */
+  #lateCalls = 0;
+  /** When the order last proved to be a mistake, the timeout of its calls, and for how many timeouts it is not retried. */
+  #mistake = { at: -Infinity, timeoutMs: 0, backoff: 0 };
+
+  constructor(deps: FixedCallersDeps) {
+    this.#deps = deps;
+  }
+
+  /** Whether the order has lasted so long that the backlog of an overload would have grown. */
+  get isConfirmed(): boolean {
+    return this.#orderedPeriods > LEVEL_PERIODS;
+  }
+
+  /**
+   * Records a new waiter, and returns the start time by which a shedding queue orders it, the latest first. The calls
+   * that are served in order go before all earlier ones, which may have too little time left to be sent safely.
+   */
+  onWait({ rank, startedAt, expiresAt }: Waiter, now: number): number {
+    if (rank > RANKS.endsLocks) {
+      const period = this.#period;
+      period.callers = Math.max(period.callers, this.#deps.callers());
+      period.timeoutMs = Math.min(period.timeoutMs, expiresAt - startedAt);
+      if (now - period.startedAt >= period.timeoutMs / PERIODS_PER_TIMEOUT) this.#endPeriod(now);
+    }
+    const laterMs = startedAt - this.#inOrderSince;
+    return laterMs < 0 ? startedAt : this.#inOrderSince - laterMs * ORDER_SCALE;
+  }
+
+  /** Records a call that was rejected, timed out or was aborted. */
+  onLateCall(startedAt: number): void {
+    if (startedAt >= this.#inOrderSince) this.#lateCalls++;
+  }
+
+  /** The memory limit keeps the number of calls fixed in any overload. */
+  onEvicted(): void {
+    this.#level.periods = 0;
+  }
+
+  /** Whether a mistaken order has only postponed the rejections of a queue that had its last one at `rejectedAt`. */
+  hasPostponed(rejectedAt: number, now: number): boolean {
+    const { at, timeoutMs } = this.#mistake;
+    return rejectedAt < at && at - rejectedAt < timeoutMs && now - at < timeoutMs;
+  }
+
+  #endPeriod(now: number): void {
+    const { startedAt, callers, timeoutMs } = this.#period;
+    const { callers: level, periods } = this.#level;
+    const { pending, inOrderMs } = this.#deps.backlog(now);
+    const wasInOrder = this.#orderedPeriods > 0;
+    // Calls that are pending for other reasons, such as a long callback, must not widen the tolerances.
+    const size = Math.min(pending, level);
+    const noise = Math.sqrt(size) * DEVIATIONS;
+    // Callers that pause after a failure return once their calls succeed.
+    const tolerance = wasInOrder ? Math.max(noise, size * (NOISE - 1)) : noise;
+    const hasFallen = callers < level - tolerance || now - startedAt >= timeoutMs;
+    const isSame = !hasFallen && callers <= level + tolerance;
+    this.#level = isSame ? { callers: level, periods: periods + 1 } : { callers, periods: 1 };
+    const usedTime = Math.min(NOISE, inOrderMs / timeoutMs);
+    if (inOrderMs > 0) this.#usedTime += (usedTime - this.#usedTime) / LEVEL_PERIODS;
+    const fits = this.#usedTime * (wasInOrder ? NOISE : HEADROOM) < 1;
+    const haveTime = this.#level.periods >= LEVEL_PERIODS && fits && this.#lateCalls <= noise;
+    if (wasInOrder && !haveTime && !hasFallen) this.#onMistake(timeoutMs, now);
+    const { at, backoff } = this.#mistake;
+    const isInOrder = haveTime && (wasInOrder || now - at > backoff * timeoutMs);
+    this.#inOrderSince = isInOrder ? Math.min(this.#inOrderSince, now) : Infinity;
+    this.#orderedPeriods = isInOrder ? this.#orderedPeriods + 1 : 0;
+    this.#lateCalls *= isInOrder ? 1 - 1 / PERIODS_PER_TIMEOUT : 0;
+    this.#period = { startedAt: now, callers: 0, timeoutMs: Infinity };
+  }
+
+  /** Calls that fail in order have used the store in vain, so a load for which the order is wrong must rarely get it. */
+  #onMistake(timeoutMs: number, now: number): void {
+    const { at, backoff } = this.#mistake;
+    const isRepeated = now - at < (backoff + BACKOFF_GROWTH) * timeoutMs;
+    const nextBackoff = isRepeated ? Math.min(backoff * BACKOFF_GROWTH, MAX_BACKOFF) : 1;
+    this.#mistake = { at: now, timeoutMs, backoff: nextBackoff };
+  }
+}
+
+const PERIODS_PER_TIMEOUT = 8;
+const LEVEL_PERIODS = 4;
+/** Standard deviations of the number of calls that random arrivals leave pending. */
+const DEVIATIONS = 1 / 4;
+/** In timeouts. */
+const MAX_BACKOFF = 16;
+const BACKOFF_GROWTH = 4;
+/** Keeps the reversed start times close together. */
+const ORDER_SCALE = 0.001;

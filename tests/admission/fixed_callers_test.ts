@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+// A fixed number of callers replaces each rejected call, so its rejections could sustain themselves. In these scenes,
+// the trouble begins before the callers have reached a steady state.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { countOk, medianLatency } from "./contract.ts";
+import { runScene } from "./run.ts";
+import { type Scene, type Workload, WORKLOADS } from "./scene.ts";
+import { StoreMix } from "./store_mix.ts";
+import { describeComparison } from "./timeline.ts";
+
+const SLOW = { timeout: 300_000 };
+const TROUBLES = ["more callers", "spike", "frozen store", "slow store", "latency step"] as const;
+
+class Pool extends StoreMix {
+  readonly workload: Workload = this.draw.pick(["raw put", "write", "optimistic", "long"]);
+
+  constructor(seed: number, timeouts: number) {
+    super(seed, (draw) => ({ timeoutMs: draw.log(600, 3_000), perTimeout: draw.log(120, 300), timeouts }));
+  }
+
+  /** Callers that have time, and trouble that ends within three timeouts. */
+  troubled(clients: number): Scene {
+    const { draw, timeoutMs, workload } = this;
+    const size = draw.between(0.4, 0.65) / clients;
+    const trouble = draw.pick(TROUBLES);
+    const excess = draw.log(1.5, 4) / clients;
+    const from = draw.between(0, 1);
+    const to = from + draw.between(1, 2);
+    const loads = [this.callers(workload, size)];
+    if (trouble === "more callers") loads.push(this.callers(workload, excess, from, to));
+    if (trouble === "spike") loads.push(this.calls(workload, excess, from, to));
+    const scene = {
+      ...this.scene(
+        Array.from({ length: clients }, (_, client) => loads.map((load) => ({ ...load, client }))).flat(),
+      ),
+      clients: Array(clients).fill(true),
+    };
+    if (trouble === "more callers" || trouble === "spike") return scene;
+    const period = { from: from * timeoutMs, to: to * timeoutMs };
+    return { ...scene, disturbance: { kind: trouble, ...period, delayMs: timeoutMs, slowdown: 4 } };
+  }
+}
+
+/** Compares the calls that start after `calmAt` with those of the same clients with admission control off. */
+async function assertRecovers(scene: Scene, calmAt: number): Promise<void> {
+  const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
+  const [calls = [], oracle = []] = [on, off].map((run) =>
+    run.calls.filter(({ load, startedAt }) => scene.clients[load.client] && startedAt > calmAt)
+  );
+  // Each caller has one call that could start on either side of `calmAt`.
+  const spanning = on.calls.filter(({ load, startedAt, endedAt }) =>
+    scene.clients[load.client] && startedAt <= calmAt && endedAt > calmAt
+  );
+  assert.ok(
+    countOk(calls) + spanning.length >= 0.95 * countOk(oracle) &&
+      calls.length - countOk(calls) <= oracle.length - countOk(oracle),
+    describeComparison({ scene, on, off }),
+  );
+}
+
+for (let seed = 1; seed <= 24; seed++) {
+  test(`callers that have time all succeed again after trouble (seed ${seed})`, SLOW, async () => {
+    const pool = new Pool(seed, 8);
+    // The calls of the trouble are pending for another timeout, and the callers must then stay the same for a while.
+    await assertRecovers(pool.troubled(1), 5 * pool.timeoutMs);
+  });
+}
+
+for (let seed = 101; seed <= 112; seed++) {
+  test(`the callers of several clients succeed again after trouble (seed ${seed})`, SLOW, async () => {
+    const pool = new Pool(seed, 18);
+    await assertRecovers(pool.troubled(pool.draw.int(2, 3)), 14 * pool.timeoutMs);
+  });
+}
+
+for (let seed = 1010; seed <= 1021; seed++) {
+  test(`callers regain their share beside a client that never yields (seed ${seed})`, SLOW, async () => {
+    const pool = new Pool(seed, 18);
+    await assertRecovers({ ...pool.troubled(2), clients: [true, false] }, 14 * pool.timeoutMs);
+  });
+}
+
+// If the calls of an overload arrive at equal intervals, it also has a constant number of pending calls.
+for (let seed = 201; seed <= 216; seed++) {
+  test(`a mild overload keeps its goodput, and serves most calls early (seed ${seed})`, SLOW, async () => {
+    const pool = new Pool(seed, 14);
+    const { workload, timeoutMs, perTimeout } = pool;
+    const load = pool.calls(workload, pool.draw.between(1.3, 1.9));
+    const { calls } = await runScene({ ...pool.scene([load]), hasRandomArrivals: seed % 4 === 0 }, true);
+    const successes = calls.filter(({ outcome, endedAt }) =>
+      outcome === "ok" && endedAt > 4 * timeoutMs && endedAt < load.to
+    );
+    const goodput = successes.length * WORKLOADS[workload].requests / (10 * perTimeout);
+    const ms = medianLatency(successes);
+    assert.ok(goodput >= 0.9 && ms < timeoutMs / 2, `goodput ${goodput}, ${ms} ms of ${timeoutMs}`);
+  });
+}
+
+// In order, the transactions on one key time out, and the writes behind them are then sent too late.
+for (let seed = 301; seed <= 308; seed++) {
+  test(
+    `callers of which some cannot succeed in order rarely get that order (seed ${seed})`,
+    SLOW,
+    async () => {
+      const pool = new Pool(seed, 24);
+      const writers = pool.callers("write", pool.draw.between(0.55, 0.7));
+      const hot = pool.callers("hot key", pool.draw.between(0.5, 0.8));
+      const { calls } = await runScene(pool.scene([writers, hot, pool.calls("write", 2, 0, 1.5)]), true);
+      const later = calls.filter(({ startedAt }) => startedAt > 12 * pool.timeoutMs);
+      const undetermined = later.filter(({ outcome }) => outcome === "undetermined").length;
+      assert.ok(
+        countOk(later) > 0 && undetermined < 0.001 * later.length,
+        `${undetermined} of ${later.length}`,
+      );
+    },
+  );
+}
