@@ -4,6 +4,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FixedCallers } from "../../src/rpc/admission/fixed_callers.ts";
+import { RANKS, type Waiter } from "../../src/rpc/admission/waiter.ts";
 import { countOk, medianLatency } from "./contract.ts";
 import { runScene } from "./run.ts";
 import { type Scene, type Workload, WORKLOADS } from "./scene.ts";
@@ -68,6 +70,21 @@ for (let seed = 1; seed <= 24; seed++) {
   });
 }
 
+for (let seed = 41; seed <= 48; seed++) {
+  test(
+    `repeated spikes do not delay the recovery of callers that have time (seed ${seed})`,
+    SLOW,
+    async () => {
+      const pool = new Pool(seed, 28);
+      const { workload, draw } = pool;
+      const gap = draw.between(3, 4);
+      const spikes = [0, 1, 2, 3, 4].map((index) => pool.calls(workload, 2, index * gap, index * gap + 0.8));
+      const scene = pool.scene([pool.callers(workload, draw.between(0.5, 0.62)), ...spikes]);
+      await assertRecovers(scene, (4 * gap + 5) * pool.timeoutMs);
+    },
+  );
+}
+
 for (let seed = 101; seed <= 112; seed++) {
   test(`the callers of several clients succeed again after trouble (seed ${seed})`, SLOW, async () => {
     const pool = new Pool(seed, 18);
@@ -117,3 +134,21 @@ for (let seed = 301; seed <= 308; seed++) {
     },
   );
 }
+
+test("a mistake with short timeouts does not delay a later pool with long ones", () => {
+  let callers = 100;
+  const detector = new FixedCallers({
+    callers: () => callers,
+    backlog: () => ({ pending: 100, inOrderMs: 500 }),
+  });
+  const wait = (from: number, to: number, timeoutMs: number) => {
+    for (let now = from; now < to; now += timeoutMs / 8) {
+      detector.onWait({ rank: RANKS.normal, startedAt: now, expiresAt: now + timeoutMs } as Waiter, now);
+    }
+  };
+  wait(0, 1_000, 1_000);
+  callers = 200;
+  wait(1_000, 1_500, 1_000);
+  wait(1_500, 70_000, 60_000);
+  assert.ok(detector.isConfirmed);
+});

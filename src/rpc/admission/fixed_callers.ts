@@ -18,12 +18,12 @@ export class FixedCallers {
   /** The calls that have started since then are served in order. */
   #inOrderSince = Infinity;
   /** Calls that end together leave a gap until they are replaced, so a period keeps its highest number. */
-  #period = { startedAt: 0, callers: 0, timeoutMs: Infinity };
+  #period = { startedAt: 0, callers: 0, previousCallers: 0, timeoutMs: Infinity };
   /** The number of callers that the latest periods have had in common, and how many periods those are. */
   #level = { callers: 0, periods: 0 };
   /** A moving mean of `inOrderMs` as a part of the timeout. */
   #usedTime = 1;
-  /** How many periods have begun in order. */
+  /** How many consecutive periods have begun in order, and with no more callers than noise explains. */
   #orderedPeriods = 0;
   /** How many of the calls that are served in order have run out of time, within about a timeout. */
   #lateCalls = 0;
@@ -34,7 +34,7 @@ export class FixedCallers {
     this.#deps = deps;
   }
 
-  /** Whether the order has lasted so long that the backlog of an overload would have grown. */
+  /** Whether the order has lasted for some time without the growth that it causes in an overload. */
   get isConfirmed(): boolean {
     return this.#orderedPeriods > LEVEL_PERIODS;
   }
@@ -71,10 +71,10 @@ export class FixedCallers {
   }
 
   #endPeriod(now: number): void {
-    const { startedAt, callers, timeoutMs } = this.#period;
+    const { startedAt, callers, previousCallers, timeoutMs } = this.#period;
     const { callers: level, periods } = this.#level;
     const { pending, inOrderMs } = this.#deps.backlog(now);
-    const wasInOrder = this.#orderedPeriods > 0;
+    const wasInOrder = this.#inOrderSince < Infinity;
     // Calls that are pending for other reasons, such as a long callback, must not widen the tolerances.
     const size = Math.min(pending, level);
     const noise = Math.sqrt(size) * DEVIATIONS;
@@ -87,19 +87,21 @@ export class FixedCallers {
     if (inOrderMs > 0) this.#usedTime += (usedTime - this.#usedTime) / LEVEL_PERIODS;
     const fits = this.#usedTime * (wasInOrder ? NOISE : HEADROOM) < 1;
     const haveTime = this.#level.periods >= LEVEL_PERIODS && fits && this.#lateCalls <= noise;
-    if (wasInOrder && !haveTime && !hasFallen) this.#onMistake(timeoutMs, now);
-    const { at, backoff } = this.#mistake;
-    const isInOrder = haveTime && (wasInOrder || now - at > backoff * timeoutMs);
+    // The backlog of an overload that has been taken for a pool grows more slowly than that of a new spike.
+    const isSpike = callers > previousCallers + tolerance;
+    if (wasInOrder && !haveTime && !hasFallen) this.#onMistake(timeoutMs, isSpike, now);
+    const { at, backoff, timeoutMs: mistakenMs } = this.#mistake;
+    const isInOrder = haveTime && (wasInOrder || now - at > backoff * Math.min(mistakenMs, timeoutMs));
     this.#inOrderSince = isInOrder ? Math.min(this.#inOrderSince, now) : Infinity;
-    this.#orderedPeriods = isInOrder ? this.#orderedPeriods + 1 : 0;
+    this.#orderedPeriods = isInOrder && callers <= level + noise ? this.#orderedPeriods + 1 : 0;
     this.#lateCalls *= isInOrder ? 1 - 1 / PERIODS_PER_TIMEOUT : 0;
-    this.#period = { startedAt: now, callers: 0, timeoutMs: Infinity };
+    this.#period = { startedAt: now, callers: 0, previousCallers: callers, timeoutMs: Infinity };
   }
 
   /** Calls that fail in order have used the store in vain, so a load for which the order is wrong must rarely get it. */
-  #onMistake(timeoutMs: number, now: number): void {
+  #onMistake(timeoutMs: number, isSpike: boolean, now: number): void {
     const { at, backoff } = this.#mistake;
-    const isRepeated = now - at < (backoff + BACKOFF_GROWTH) * timeoutMs;
+    const isRepeated = !isSpike && now - at < (backoff + BACKOFF_GROWTH) * timeoutMs;
     const nextBackoff = isRepeated ? Math.min(backoff * BACKOFF_GROWTH, MAX_BACKOFF) : 1;
     this.#mistake = { at: now, timeoutMs, backoff: nextBackoff };
   }

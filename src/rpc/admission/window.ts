@@ -273,9 +273,9 @@ export class Window {
   }
 
   /** Under a limit, fixed callers that would all have time without it only lose their share to other clients. */
-  #liftsLimit({ hasFixedCallers, hasRejected, pending }: Backlog, now: number): boolean {
+  #liftsLimit({ hasFixedCallers, hasRejected, pending, cleanup }: Backlog, now: number): boolean {
     if (!hasFixedCallers || !this.#fits(pending)) return false;
-    const isHolding = this.#limit !== undefined && pending > this.#estimator.inFlight;
+    const isHolding = this.#limit !== undefined && pending - cleanup > this.#estimator.inFlight;
     // Rejections are also what keeps the number of calls fixed in a mild overload.
     if (isHolding && (!hasRejected || this.#isBehindOthers(now))) this.#liftedAt = now;
     return this.#isLifted(now);
