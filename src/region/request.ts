@@ -55,8 +55,6 @@ export interface RequestOptions {
   readonly onServed?: ((response: ServedRead) => void) | undefined;
   /** Whether some of the request's keys were already sent, for example before a region split. */
   readonly isRetry?: boolean | undefined;
-  /** Whether the previous request for these keys found a lock that is still held, so that this one will wait for it. */
-  readonly expectsLockWait?: boolean | undefined;
   /** Receives responses that arrive after their attempt was abandoned. */
   readonly lateHandler?: LateResponseHandler | undefined;
 }
@@ -182,7 +180,6 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
     regionId: args.region.id,
     bytes: body.length,
     maxWaitMs: request.isRetry ? undefined : request.options.firstAttemptTimeoutMs,
-    expectsLockWait: request.options.expectsLockWait,
   };
   const lane = admission.lane(args.peer.store.address, admissionRequest);
   const permit = lane.tryAcquire(admissionRequest, now);

@@ -126,12 +126,6 @@ export class Estimator {
     sample.flow.onEnded(sample);
   }
 
-  /** Makes a pending request a straggler, although no other has overtaken it. */
-  dropStraggler(sample: Sample): void {
-    if (!sample.flow.isStraggler(sample)) this.onEnded(sample);
-    sample.sequence = 0;
-  }
-
   /** Records an interval. The lowest base counts, because that of a client which joins an overload keeps rising. */
   settleBase(isUnqueued: boolean): void {
     const run = this.#unqueued;

@@ -205,8 +205,7 @@ export class Flow implements Measurement {
 /** A request that was sent. */
 export interface Sample {
   readonly flow: Flow;
-  /** Its position in the flow. It is 0 after `Estimator.dropStraggler()`. */
-  sequence: number;
+  readonly sequence: number;
   readonly sentAt: number;
   /** The requests in flight in all flows when it was sent, including itself. */
   readonly load: number;

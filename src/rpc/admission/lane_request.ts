@@ -3,7 +3,6 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Work } from "../../async/operation/work.ts";
-import type { Clock, Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { KvTxnHeartBeat } from "../commands/descriptors.ts";
@@ -34,8 +33,6 @@ export interface AdmissionRequest {
   readonly bytes: number;
   /** After this time in the queue, the error is a `timeout`, on which the caller tries another replica. */
   readonly maxWaitMs?: number | undefined;
-  /** See `RequestOptions`. */
-  readonly expectsLockWait?: boolean | undefined;
 }
 
 /** A request's place in the window. */
@@ -45,7 +42,7 @@ export class Permit implements Sample, Attempt {
   readonly flow: Flow;
   readonly timeoutMs: number;
   readonly regionId: bigint | undefined;
-  sequence: number;
+  readonly sequence: number;
   readonly load: number;
   readonly otherLoad: number;
   readonly flowLoad: number;
@@ -57,12 +54,11 @@ export class Permit implements Sample, Attempt {
   /** Whether the channel has the request, and will call `settle()`. */
   isInChannel = false;
   #isSettled = false;
-  #lockWaitTimer: Timer | undefined;
   readonly #lane: Lane;
 
   constructor(
     lane: Lane,
-    { command, operation, expectsLockWait }: AdmissionRequest,
+    { command, operation }: AdmissionRequest,
     { flow, timeoutMs, regionId }: Attempt,
     now: number,
   ) {
@@ -81,7 +77,6 @@ export class Permit implements Sample, Attempt {
     this.callRate = estimator.arrivals.callRate;
     this.sentAt = now;
     this.expiresAt = earlierDeadline(operation).at;
-    if (expectsLockWait === true) this.#leaveAtLockWait(operation.deadline.clock);
   }
 
   /** Whether it has timed out, and its lane would still learn from the response. */
@@ -93,7 +88,6 @@ export class Permit implements Sample, Attempt {
   settle(isError: boolean, outcome: unknown, now?: number): void {
     if (!this.#isSettled) {
       this.#isSettled = true;
-      this.#lockWaitTimer?.cancel();
       this.#lane.settle(this, isError, outcome, now);
     } else if (!isError && this.awaitsLateResponse) this.#lane.onLateResponse(this, outcome);
   }
@@ -101,19 +95,6 @@ export class Permit implements Sample, Attempt {
   /** Frees the place of a request that was not sent. Idempotent. */
   release(): void {
     this.settle(true, undefined);
-  }
-
-  /**
-   * Frees the place once the request has probably passed the store's queue, and waits only for the lock. If such requests
-   * filled the window, no other would be sent that could overtake them.
-   */
-  #leaveAtLockWait(clock: Clock): void {
-    const { estimator, queue } = this.#lane;
-    if (estimator.rate === 0) return;
-    this.#lockWaitTimer = clock.timer(Math.max(estimator.latencyMs, estimator.expectedMs), () => {
-      estimator.dropStraggler(this);
-      if (queue.length > 0) queue.dispatch(clock.now());
-    });
   }
 }
 

@@ -161,8 +161,6 @@ class LockBatch implements LateResponseHandler {
   /** After the lock TTL, other transactions can resolve any lock that a late response has acquired. */
   readonly timeoutMs = MANAGED_LOCK_TTL_MS;
   storeWaitMs = 0;
-  /** See `RequestOptions`. */
-  expectsLockWait = false;
 
   constructor(
     call: LockCall,
@@ -310,8 +308,7 @@ function sendLock(
 ): Promise<PessimisticLockResponse | typeof STALE> {
   const { session: { routing: { sender } }, context } = batch.call.txn;
   batch.storeWaitMs = Number(waitMs);
-  const { isRetry, expectsLockWait } = batch;
-  const options = { ...NO_PRETENURE, context, isRetry, expectsLockWait, lateHandler: batch };
+  const options = { ...NO_PRETENURE, context, isRetry: batch.isRetry, lateHandler: batch };
   const request = sender.request(COMMANDS.KvPessimisticLock, lockBody(batch.call, batch, waitMs), options);
   setTimedFields(request, () => ({ lockTtl: managedLockTtl(batch.call.txn) }));
   return sender.send(batch.region, request, operation);
@@ -444,7 +441,6 @@ async function handleKeyErrors(
   );
   if (remainingTtlMs === 0 && options.owners !== undefined) options.owners.hasResolved = true;
   blockers.ttlMs = remainingTtlMs || undefined;
-  batch.expectsLockWait = remainingTtlMs !== 0;
   if (remainingTtlMs === 0) return;
   const [blocker] = locks;
   if (blocker === undefined) {
