@@ -135,20 +135,58 @@ for (let seed = 301; seed <= 308; seed++) {
   );
 }
 
-test("a mistake with short timeouts does not delay a later pool with long ones", () => {
-  let callers = 100;
-  const detector = new FixedCallers({
-    callers: () => callers,
+/** Reports a number of callers whose calls need half a second in order. */
+class Callers {
+  count = 100;
+  now = 0;
+  readonly detector = new FixedCallers({
+    callers: () => this.count,
     backlog: () => ({ pending: 100, inOrderMs: 500 }),
   });
-  const wait = (from: number, to: number, timeoutMs: number) => {
-    for (let now = from; now < to; now += timeoutMs / 8) {
-      detector.onWait({ rank: RANKS.normal, startedAt: now, expiresAt: now + timeoutMs } as Waiter, now);
+
+  wait(timeouts: number, timeoutMs: number): void {
+    for (const to = this.now + timeouts * timeoutMs; this.now < to; this.now += timeoutMs / 8) {
+      const { now } = this;
+      this.detector.onWait({ rank: RANKS.normal, startedAt: now, expiresAt: now + timeoutMs } as Waiter, now);
     }
-  };
-  wait(0, 1_000, 1_000);
-  callers = 200;
-  wait(1_000, 1_500, 1_000);
-  wait(1_500, 70_000, 60_000);
-  assert.ok(detector.isConfirmed);
+  }
+
+  /** Waits until the order is confirmed, and then makes its calls late. */
+  disproveOrder(timeoutMs: number): void {
+    for (let timeouts = 0; timeouts < 20 && !this.detector.isConfirmed; timeouts++) this.wait(1, timeoutMs);
+    assert.ok(this.detector.isConfirmed);
+    for (let call = 0; call < this.count; call++) this.detector.onLateCall(this.now);
+    this.wait(1 / 4, timeoutMs);
+    assert.ok(!this.detector.isConfirmed);
+  }
+}
+
+test("a mistake with short timeouts does not delay a later pool with long ones", () => {
+  const callers = new Callers();
+  callers.wait(1, 1_000);
+  callers.count = 200;
+  callers.wait(1 / 2, 1_000);
+  callers.wait(9 / 8, 60_000);
+  assert.ok(callers.detector.isConfirmed);
+});
+
+test("mistakes with short timeouts do not lengthen the backoff of a much later one", () => {
+  const callers = new Callers();
+  for (let mistake = 0; mistake < 3; mistake++) callers.disproveOrder(1_000);
+  callers.wait(5, 60_000);
+  callers.disproveOrder(60_000);
+  callers.wait(2, 60_000);
+  assert.ok(callers.detector.isConfirmed);
+});
+
+test("a pool that has grown slightly is confirmed again once it stops growing", () => {
+  for (let step = 3; step < 15; step++) {
+    const callers = new Callers();
+    callers.wait(2, 1_000);
+    callers.count += step;
+    callers.wait(1 / 4, 1_000);
+    assert.ok(!callers.detector.isConfirmed, `just after ${step} more callers`);
+    callers.wait(1, 1_000);
+    assert.ok(callers.detector.isConfirmed, `one timeout after ${step} more callers`);
+  }
 });

@@ -23,8 +23,8 @@ export class FixedCallers {
   #level = { callers: 0, periods: 0 };
   /** A moving mean of `inOrderMs` as a part of the timeout. */
   #usedTime = 1;
-  /** How many consecutive periods have begun in order, and with no more callers than noise explains. */
-  #orderedPeriods = 0;
+  /** The number of callers that the latest periods in order have not exceeded by more than noise, and how many those are. */
+  #ordered = { callers: 0, periods: 0 };
   /** How many of the calls that are served in order have run out of time, within about a timeout. */
   #lateCalls = 0;
   /** When the order last proved to be a mistake, the timeout of its calls, and for how many timeouts it is not retried. */
@@ -36,7 +36,7 @@ export class FixedCallers {
 
   /** Whether the order has lasted for some time without the growth that it causes in an overload. */
   get isConfirmed(): boolean {
-    return this.#orderedPeriods > LEVEL_PERIODS;
+    return this.#ordered.periods > LEVEL_PERIODS;
   }
 
   /**
@@ -90,20 +90,25 @@ export class FixedCallers {
     // The backlog of an overload that has been taken for a pool grows more slowly than that of a new spike.
     const isSpike = callers > previousCallers + tolerance;
     if (wasInOrder && !haveTime && !hasFallen) this.#onMistake(timeoutMs, isSpike, now);
-    const { at, backoff, timeoutMs: mistakenMs } = this.#mistake;
-    const isInOrder = haveTime && (wasInOrder || now - at > backoff * Math.min(mistakenMs, timeoutMs));
+    const isInOrder = haveTime && (wasInOrder || this.#sinceMistake(timeoutMs, now) > this.#mistake.backoff);
     this.#inOrderSince = isInOrder ? Math.min(this.#inOrderSince, now) : Infinity;
-    this.#orderedPeriods = isInOrder && callers <= level + noise ? this.#orderedPeriods + 1 : 0;
+    if (isInOrder && callers <= this.#ordered.callers + noise) this.#ordered.periods++;
+    else this.#ordered = { callers: isInOrder ? callers : this.#level.callers, periods: 0 };
     this.#lateCalls *= isInOrder ? 1 - 1 / PERIODS_PER_TIMEOUT : 0;
     this.#period = { startedAt: now, callers: 0, previousCallers: callers, timeoutMs: Infinity };
   }
 
   /** Calls that fail in order have used the store in vain, so a load for which the order is wrong must rarely get it. */
   #onMistake(timeoutMs: number, isSpike: boolean, now: number): void {
-    const { at, backoff } = this.#mistake;
-    const isRepeated = !isSpike && now - at < (backoff + BACKOFF_GROWTH) * timeoutMs;
+    const { backoff } = this.#mistake;
+    const isRepeated = !isSpike && this.#sinceMistake(timeoutMs, now) < backoff + BACKOFF_GROWTH;
     const nextBackoff = isRepeated ? Math.min(backoff * BACKOFF_GROWTH, MAX_BACKOFF) : 1;
     this.#mistake = { at: now, timeoutMs, backoff: nextBackoff };
+  }
+
+  /** The timeouts since the last mistake. Later calls with a longer timeout do not prolong its effect. */
+  #sinceMistake(timeoutMs: number, now: number): number {
+    return (now - this.#mistake.at) / Math.min(this.#mistake.timeoutMs, timeoutMs);
   }
 }
 
