@@ -90,6 +90,7 @@ class Stage {
     for (let region = 1; region < 2 * stores.length; region++) await cluster.split(`${region}`);
     for (const [index, { id }] of cluster.stores().entries()) {
       cluster.setStoreCapacity(id, this.#capacityOf(index));
+      this.#queueWrites(cluster, id);
       for (const region of [index, index + stores.length]) {
         if (!cluster.regionOf(`${region}/`).peers.some(({ storeId }) => storeId === id)) {
           await cluster.addPeer(`${region}/`, id);
@@ -114,6 +115,20 @@ class Stage {
     return { serviceMs, concurrency: capacity.concurrency };
   }
 
+  #queueWrites(cluster: Playground, storeId: bigint): void {
+    const { writeCapacity } = this.#scene;
+    if (writeCapacity === undefined) return;
+    const { clock } = this;
+    let freeAt = 0;
+    cluster.faults.add({ storeId, method: DATA_WRITES }, {
+      type: "delay",
+      get ms(): number {
+        freeAt = Math.max(freeAt, clock.now()) + 1_000 / writeCapacity;
+        return freeAt - clock.now();
+      },
+    });
+  }
+
   /** Applies the disturbances that are faults of the playground. They all affect the first store or region. */
   async #disturb(cluster: Playground, disturbance: Disturbance): Promise<void> {
     const { kind, from, to, delayMs, changesEveryMs = Infinity } = disturbance;
@@ -125,7 +140,7 @@ class Stage {
     for (let at = from; at < to; at += changesEveryMs) {
       const end = Math.min(at + changesEveryMs, to);
       const delay = { type: "delay", ms: delayMs * strengthAt(this.#scene, (at + end) / 2) } as const;
-      if (kind === "slow writes") cluster.faults.add({ method: ["RawPut", "KvPrewrite", "KvCommit"] }, delay);
+      if (kind === "slow writes") cluster.faults.add({ method: DATA_WRITES }, delay);
       else if (kind === "slow region") cluster.faults.add({ regionId: cluster.regionOf("0/").id }, delay);
       else if (kind === "slow scans") cluster.faults.add({ method: "RawScan" }, delay);
       await this.#sleepUntil(end, this.clock);
@@ -241,5 +256,6 @@ function exponential(random: SeededRandom): number {
   return -Math.log(1 - random.next());
 }
 
+const DATA_WRITES = ["RawPut", "KvPrewrite", "KvCommit"];
 const TICK_MS = 2;
 const ZEROS = new Uint8Array(100_000);

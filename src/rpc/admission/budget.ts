@@ -13,6 +13,11 @@ export class Budget {
   #highPriorityAt = -Infinity;
   #lowPriorityAt = -Infinity;
 
+  /** Lets the next request start a new minimum. */
+  restart(): void {
+    this.#periodStartedAt = -Infinity;
+  }
+
   onLowPriority(now: number): void {
     this.#lowPriorityAt = now;
   }

@@ -42,6 +42,8 @@ export class Estimator {
   intervalMs = 0;
   /** The mean of the flows' base latencies. It is 0 before the first response. */
   baseMs = 0;
+  /** The latency of the reads and lock requests as a part of `latencyMs` while they bypass the writes; otherwise 1. */
+  readWeight = 1;
   /** Whether the reads show that the latency of the writes is a queue. */
   isSaturated = false;
   /** Since when the window has been limited; `Infinity` while it is not. */
@@ -161,6 +163,7 @@ export class Estimator {
     this.arrivals.onInterval(sample.callRate, now);
     this.#measureFlows(budgetMs, now);
     this.#measureMeans();
+    this.#measureReadWeight(budgetMs);
     this.#measureUsualRate();
     return true;
   }
@@ -237,6 +240,19 @@ export class Estimator {
     this.rate = weight / serviceMs;
   }
 
+  /** Reads that were sent before the latest writes and served earlier say nothing, because a shared queue may have grown. */
+  #measureReadWeight(budgetMs: number): void {
+    let readMs = 0;
+    for (const flow of this.#flows) {
+      if (flow === undefined || flow.writesData) continue;
+      const hasOvertaken = flow.sentAt > this.sentAt + MIN_LATENCY_MS;
+      if (flow.served > 0 || hasOvertaken) readMs = Math.max(readMs, flow.latencyMs);
+    }
+    if (readMs === 0) return;
+    const sharedMs = readMs + Math.max(0, readMs - this.distanceMs()) * BYPASS_RATIO;
+    this.readWeight = isQueued(this.latencyMs, sharedMs, budgetMs) ? readMs / this.latencyMs : 1;
+  }
+
   /** The responses of a faster flow count less, as its requests do in `inFlight`. */
   #measureUsualRate(): void {
     let responses = 0;
@@ -251,5 +267,7 @@ export class Estimator {
   }
 }
 
+/** Reads that compete with the writes for CPU time wait for a larger part of their queue than one in this many. */
+const BYPASS_RATIO = 16;
 const MIN_INTERVAL_MS = 5;
 const MIN_LATENCY_MS = 0.1;

@@ -364,7 +364,10 @@ export class Lane implements Outlet<WaitingRequest> {
       const { pending } = this;
       const hasRejected = queue.hasRejected(now);
       const isShedding = this.isShedding || hasRejected;
+      const previousRoundTrips = this.#transactions.weightedRoundTrips();
+      this.#transactions.readWeight = estimator.readWeight;
       const roundTrips = this.#transactions.weightedRoundTrips();
+      if (roundTrips * NOISE < previousRoundTrips) window.budget.restart();
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
       if (this.other !== undefined) window.otherLane.observe(this.other, estimator, window.budget.ms, now);

@@ -6,9 +6,14 @@ import type { Work } from "../../async/operation/work.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { FAST_GAIN, RoundTrips } from "./round_trips.ts";
 import type { ShortCalls } from "./short_calls.ts";
+import { HEADROOM } from "./thresholds.ts";
 
 export class TransactionProfile {
+  /** See `Estimator`. */
+  readWeight = 1;
   readonly #roundTrips = new RoundTrips();
+  /** Those that write data: the prewrite, and the commit if the caller waits for it. */
+  readonly #writes = new RoundTrips();
   /** The mean time that transactions spend elsewhere before they write: at PD and in their callbacks. */
   elsewhereMs = 0;
   /** The base latency of their mean request as a part of the lane's. It is below 1 if only writes are slow. */
@@ -28,7 +33,11 @@ export class TransactionProfile {
 
   /** How many times the lane's latency those round trips take together. */
   weightedRoundTrips(timeoutMs?: number): number {
-    return Math.max(1, this.roundTrips(timeoutMs) * this.#weight);
+    const all = this.roundTrips(timeoutMs);
+    const writes = this.#writes.of(timeoutMs);
+    // A read that bypasses the store's queue can still wait in the client.
+    const bypassing = Math.max(writes + (all - writes) * this.readWeight, writes * HEADROOM);
+    return Math.max(1, Math.min(all * this.#weight, bypassing));
   }
 
   /** The round trips of the lane's mean call. Unlike `roundTrips()`, a few long transactions hardly raise it. */
@@ -66,7 +75,9 @@ export class TransactionProfile {
     if (roundTrips === 2) this.#continuedShare = Math.min(1, this.#continuedShare + FIRST_SHARE_GAIN);
     this.#roundTrips.observe(roundTrips, timeoutMs, now);
     this.elsewhereMs *= 1 - age;
-    if (cost.writesData) this.elsewhereMs += (work.elsewhereMs - this.elsewhereMs) * FAST_GAIN;
+    if (!cost.writesData) return;
+    this.#writes.observe(cost.endsLocks ? 2 : 1, timeoutMs, now);
+    this.elsewhereMs += (work.elsewhereMs - this.elsewhereMs) * FAST_GAIN;
   }
 
   /** Records a transaction that has succeeded with one round trip. */
