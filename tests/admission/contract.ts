@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Checks the contract of `docs/production/overload.md` on a scene that ran with admission control on and off.
 
+import { COMMIT_LIMITS } from "../../src/txn/commit/limits.ts";
 import type { Call, Run } from "./run.ts";
 import { type Load, type Scene, WORKLOADS } from "./scene.ts";
 
@@ -104,14 +105,17 @@ function* errors({ on }: Comparison): Iterable<string> {
 }
 
 /** The requests per second of the calls that succeeded in the second half of the main loads. */
-function servedRequests({ from, to }: Scene, calls: readonly Call[]): number {
+export function servedRequests({ from, to }: Scene, calls: readonly Call[]): number {
   const start = (from + to) / 2;
   const served = calls.filter(({ outcome, endedAt }) => outcome === "ok" && endedAt >= start && endedAt < to);
   return served.reduce((sum, { load }) => sum + requestsOf(load), 0) / ((to - start) / 1_000);
 }
 
-function requestsOf({ workload }: Load): number {
-  return WORKLOADS[workload].requests;
+function requestsOf({ workload, valueBytes }: Load): number {
+  // A large value has a prewrite of its own, so the transaction also needs a commit for each of its two keys.
+  return workload === "pessimistic" && valueBytes >= COMMIT_LIMITS.batchBytes
+    ? 5
+    : WORKLOADS[workload].requests;
 }
 
 function isFailureAfter({ load, outcome }: Call): boolean {

@@ -3,9 +3,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk, findBreaches } from "./contract.ts";
+import { countOk, findBreaches, servedRequests } from "./contract.ts";
+import { LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
-import { drawScene } from "./scene.ts";
+import { drawScene, type Workload, WORKLOADS } from "./scene.ts";
 import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
@@ -94,4 +95,23 @@ test("the checker finds harm, and a collapse", SLOW, async () => {
   const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
   const rules = new Set(findBreaches({ scene, on: off, off: on }).map(({ rule }) => rule));
   assert.ok(rules.has(1) && rules.has(4), `${[...rules]}`);
+});
+
+test("the checker's capacity is the rate of a closed loop", SLOW, async () => {
+  for (const workload of Object.keys(WORKLOADS).filter((name) => name !== "hot key") as Workload[]) {
+    for (const valueBytes of [20, 20_000]) {
+      const load = {
+        ...LOAD,
+        workload,
+        valueBytes,
+        timeoutMs: 20_000,
+        from: 0,
+        to: 8_000,
+        pace: { callers: 4 },
+      };
+      const scene = sceneOf({ seed: 1, capacity: 100, roundTripMs: 1, clients: [false], loads: [load] });
+      const goodput = servedRequests(scene, (await runScene(scene, false)).calls) / scene.capacity;
+      assert.ok(Math.abs(goodput - 1) < 0.1, `${workload} with ${valueBytes} bytes: ${goodput}`);
+    }
+  }
 });
