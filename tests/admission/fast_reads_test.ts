@@ -3,6 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Estimator } from "../../src/rpc/admission/estimator.ts";
+import { KvGet, KvPrewrite } from "../../src/rpc/commands/descriptors.ts";
 import { countOk, countOkInSecondHalf } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
 import { runScene } from "./run.ts";
@@ -80,3 +82,42 @@ for (let seed = 1; seed <= 8; seed++) {
     );
   });
 }
+
+test("the fast reads of a job do not lengthen the queue for calls of high priority", SLOW, async () => {
+  let [calls, failures] = [0, 0];
+  for (let seed = 1; seed <= 12; seed++) {
+    const scene = sceneWith(seed, (draw) => ({ callers: draw.between(0.4, 0.75), timeouts: 6 }));
+    const job = scene.loads.map((load) => ({ ...load, priority: load.role === "main" ? "low" : undefined }));
+    const timeoutMs = 0.4 * job[0].timeoutMs;
+    const high = { ...LOAD, workload: "optimistic", priority: "high", timeoutMs, pace: { rate: 8 } };
+    const loads = [...job, { ...high, from: 0, to: scene.to }] as Load[];
+    const beside = (await runScene({ ...scene, loads }, true)).calls.filter(({ load }) =>
+      load === loads.at(-1)
+    );
+    calls += beside.length;
+    failures += beside.length - countOk(beside);
+  }
+  // A known breach of rule 6: the calls that follow the start of the job wait behind its first writes.
+  assert.ok(failures < 0.04 * calls, `${failures} of ${calls} calls fail`);
+});
+
+test("a distant PD does not hide the queue of the reads", () => {
+  const estimator = new Estimator(() => 200, () => 0);
+  let now = 0;
+  const weightAfter = (readMs: number, writeMs: number): number => {
+    const [write, read] = [KvPrewrite, KvGet].map((command, index) => {
+      const flow = estimator.flow(command);
+      const sequence = estimator.onSent(flow, now + index);
+      const loads = { load: estimator.inFlight, flowLoad: 1, otherLoad: 0 };
+      return { flow, sequence, sentAt: now + index, ...loads, servedBefore: flow.totalServed, callRate: 0 };
+    });
+    for (const [sample, ms] of [[read, readMs], [write, writeMs]] as const) {
+      estimator.onEnded(sample);
+      estimator.onServed(sample, 1_000, now = sample.sentAt + ms);
+    }
+    now += writeMs;
+    return estimator.readWeight;
+  };
+  assert.ok(weightAfter(2, 400) < 0.1);
+  assert.equal(weightAfter(80, 400), 1);
+});

@@ -10,8 +10,15 @@ export class Budget {
   #requestedAt = -Infinity;
   /** The share of the recent requests that had little more time than the base latency. */
   #tightShare = 0;
+  /** When a request of high priority last arrived, and when one last took effect; see `onHighPriority()`. */
+  #anyHighPriorityAt = -Infinity;
   #highPriorityAt = -Infinity;
   #lowPriorityAt = -Infinity;
+
+  /** Whether a request of high priority may have set the minimum. Such requests are often too rare to restore it. */
+  remembersHighPriority(now: number): boolean {
+    return !this.#hasExpired(this.#anyHighPriorityAt, now);
+  }
 
   /** Lets the next request start a new minimum. */
   restart(): void {
@@ -24,6 +31,7 @@ export class Budget {
 
   /** Lets a minority of tight requests count for a while, if the others must wait anyway or have agreed to. */
   onHighPriority(isLimited: boolean, now: number): void {
+    this.#anyHighPriorityAt = now;
     if (isLimited || now - this.#lowPriorityAt < PERIOD_MS) this.#highPriorityAt = now;
   }
 

@@ -56,6 +56,7 @@ export class Estimator {
   #settledBaseMs = Infinity;
   /** The latest consecutive intervals without a queue, and their lowest base. */
   readonly #unqueued = { intervals: 0, baseMs: Infinity };
+  #lowestReadMs = Infinity;
   #startedAt = -Infinity;
   /** The responses per millisecond of the latest intervals, oldest first. */
   readonly #rates: number[] = Array(INTERVALS_PER_ROUND_TRIP).fill(0);
@@ -249,7 +250,9 @@ export class Estimator {
       if (flow.served > 0 || hasOvertaken) readMs = Math.max(readMs, flow.latencyMs);
     }
     if (readMs === 0) return;
-    const sharedMs = readMs + Math.max(0, readMs - this.distanceMs()) * BYPASS_RATIO;
+    // PD can be farther away than the store.
+    this.#lowestReadMs = Math.min(this.#lowestReadMs, readMs);
+    const sharedMs = readMs + (readMs - Math.min(this.#lowestReadMs, this.distanceMs())) * BYPASS_RATIO;
     this.readWeight = isQueued(this.latencyMs, sharedMs, budgetMs) ? readMs / this.latencyMs : 1;
   }
 

@@ -333,6 +333,15 @@ export class Lane implements Outlet<WaitingRequest> {
     return Math.min(1, Math.max(weight, latencyWeight));
   }
 
+  /** Gives the time that fast reads save to the writes, unless calls of high priority need the store's queue short. */
+  #weighReads(now: number): void {
+    const { budget } = this.window;
+    const transactions = this.#transactions;
+    const roundTrips = transactions.weightedRoundTrips();
+    transactions.readWeight = budget.remembersHighPriority(now) ? 1 : this.estimator.readWeight;
+    if (transactions.weightedRoundTrips() * NOISE < roundTrips) budget.restart();
+  }
+
   /** The latency that a request allows, given its time for this round trip. */
   #budgetOf(command: Descriptor<unknown, unknown>, rank: number, ms: number): number {
     if (rank === RANKS.high) return ms - Math.max(0, ms - this.estimator.baseMs) / 2;
@@ -364,10 +373,8 @@ export class Lane implements Outlet<WaitingRequest> {
       const { pending } = this;
       const hasRejected = queue.hasRejected(now);
       const isShedding = this.isShedding || hasRejected;
-      const previousRoundTrips = this.#transactions.weightedRoundTrips();
-      this.#transactions.readWeight = estimator.readWeight;
+      this.#weighReads(now);
       const roundTrips = this.#transactions.weightedRoundTrips();
-      if (roundTrips * NOISE < previousRoundTrips) window.budget.restart();
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
       if (this.other !== undefined) window.otherLane.observe(this.other, estimator, window.budget.ms, now);
