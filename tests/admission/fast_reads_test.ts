@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Estimator } from "../../src/rpc/admission/estimator.ts";
+import type { Sample } from "../../src/rpc/admission/flow.ts";
 import { KvGet, KvPrewrite } from "../../src/rpc/commands/descriptors.ts";
 import { countOk, countOkInSecondHalf } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
@@ -88,7 +89,7 @@ test("the fast reads of a job do not lengthen the queue for calls of high priori
   for (let seed = 1; seed <= 12; seed++) {
     const scene = sceneWith(seed, (draw) => ({ callers: draw.between(0.4, 0.75), timeouts: 6 }));
     const job = scene.loads.map((load) => ({ ...load, priority: load.role === "main" ? "low" : undefined }));
-    const timeoutMs = 0.4 * job[0].timeoutMs;
+    const timeoutMs = 0.4 * Math.max(...job.map((load) => load.timeoutMs));
     const high = { ...LOAD, workload: "optimistic", priority: "high", timeoutMs, pace: { rate: 8 } };
     const loads = [...job, { ...high, from: 0, to: scene.to }] as Load[];
     const beside = (await runScene({ ...scene, loads }, true)).calls.filter(({ load }) =>
@@ -104,13 +105,14 @@ test("the fast reads of a job do not lengthen the queue for calls of high priori
 test("a distant PD does not hide the queue of the reads", () => {
   const estimator = new Estimator(() => 200, () => 0);
   let now = 0;
+  const send = (command: typeof KvGet | typeof KvPrewrite): Sample => {
+    const flow = estimator.flow(command);
+    const sequence = estimator.onSent(flow, ++now);
+    const loads = { load: estimator.inFlight, flowLoad: 1, otherLoad: 0 };
+    return { flow, sequence, sentAt: now, ...loads, servedBefore: flow.totalServed, callRate: 0 };
+  };
   const weightAfter = (readMs: number, writeMs: number): number => {
-    const [write, read] = [KvPrewrite, KvGet].map((command, index) => {
-      const flow = estimator.flow(command);
-      const sequence = estimator.onSent(flow, now + index);
-      const loads = { load: estimator.inFlight, flowLoad: 1, otherLoad: 0 };
-      return { flow, sequence, sentAt: now + index, ...loads, servedBefore: flow.totalServed, callRate: 0 };
-    });
+    const [write, read] = [send(KvPrewrite), send(KvGet)];
     for (const [sample, ms] of [[read, readMs], [write, writeMs]] as const) {
       estimator.onEnded(sample);
       estimator.onServed(sample, 1_000, now = sample.sentAt + ms);
