@@ -98,7 +98,7 @@ test("the fast reads of a job do not lengthen the queue for calls of high priori
     calls += beside.length;
     failures += beside.length - countOk(beside);
   }
-  // A known breach of rule 6: the calls that follow the start of the job wait behind its first writes.
+  // A known breach of rule 6: about 2% of these calls fail even if reads always count in full.
   assert.ok(failures < 0.04 * calls, `${failures} of ${calls} calls fail`);
 });
 

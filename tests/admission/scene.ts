@@ -100,7 +100,10 @@ export interface Scene {
   readonly hasRandomArrivals: boolean;
   /** Each store leads two regions, and calls rotate over the regions. Undefined is unlimited. */
   readonly stores: readonly ({ readonly serviceMs: number; readonly concurrency: number } | undefined)[];
-  /** The writes of data that each store serves per second, in a queue that its other requests bypass. */
+  /**
+   * The writes of data that each store serves per second, in a queue that its other requests bypass. That queue is a
+   * fault of the playground, so a disturbance removes it.
+   */
   readonly writeCapacity?: number;
   /** Whether each client has admission control. The last is new: it connects for the `later` loads. */
   readonly clients: readonly boolean[];
