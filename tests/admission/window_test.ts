@@ -8,6 +8,7 @@ import { ManualClock } from "../../src/playground/mod.ts";
 import { Budget } from "../../src/rpc/admission/budget.ts";
 import { Estimator } from "../../src/rpc/admission/estimator.ts";
 import { Flow, type Sample } from "../../src/rpc/admission/flow.ts";
+import { FormerLoad } from "../../src/rpc/admission/former_load.ts";
 import { Lag } from "../../src/rpc/admission/lag.ts";
 import { Limit } from "../../src/rpc/admission/limit.ts";
 import type { Attempt } from "../../src/rpc/admission/silence.ts";
@@ -27,6 +28,10 @@ const NO_BACKLOG = {
   hasFixedCallers: false,
   roundTrips: 1,
 };
+
+function limitOf(estimator: Estimator, { budget, otherLane }: Window): Limit {
+  return new Limit({ estimator, budget, otherLane, formerLoad: new FormerLoad() }, 0);
+}
 
 function windowWith(inFlight: number): { estimator: Estimator; window: Window; request: Sample & Attempt } {
   const estimator = new Estimator(() => 0, () => 0);
@@ -203,7 +208,7 @@ test("the flows adopt a latency that changes in every interval", () => {
     base.observe({ latencyMs, load: 1, pauseMs: 0 }, estimator, false);
   };
   measure(1, 1, 0);
-  const limit = new Limit(estimator, window.budget, window.otherLane, 0);
+  const limit = limitOf(estimator, window);
   let highestBaseMs = 0;
   for (let interval = 1; interval <= 100; interval++) {
     measure(interval % 2 === 0 ? 500 : 800, 0.01, 100 * interval);
@@ -217,7 +222,7 @@ for (const [name, latenciesMs] of [["stays the same", [700]], ["keeps changing",
   test(`drains do not close a small window if its latency ${name}`, () => {
     const { estimator, window } = windowWith(0);
     Object.assign(estimator, { latencyMs: 700, rate: 0.05, intervalMs: 100 });
-    const limit = new Limit(estimator, window.budget, window.otherLane, 0);
+    const limit = limitOf(estimator, window);
     const backlog = { ...NO_BACKLOG, pending: 1_000, isShedding: true, hasRejected: true };
     const sizes: number[] = [];
     for (let now = 100; now <= 60_000; now += 100) {

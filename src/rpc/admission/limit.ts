@@ -6,12 +6,20 @@ import type { Backlog } from "./backlog.ts";
 import type { Budget } from "./budget.ts";
 import { DrainSchedule } from "./drain_schedule.ts";
 import type { Estimator } from "./estimator.ts";
+import type { FormerLoad } from "./former_load.ts";
 import type { OtherLane } from "./other_lane.ts";
 import { HEADROOM, MIN_OPEN_SIZE, NOISE } from "./thresholds.ts";
 import { Trial } from "./trial.ts";
 
 /** Above the longest usual round trip. */
 export const MAX_TARGET_MS = 600;
+
+export interface LimitDeps {
+  readonly estimator: Estimator;
+  readonly budget: Budget;
+  readonly otherLane: OtherLane;
+  readonly formerLoad: FormerLoad;
+}
 
 export class Limit {
   /** The maximum of the estimator's rate. It decays only while the latency exceeds the target. */
@@ -21,6 +29,9 @@ export class Limit {
   readonly #estimator: Estimator;
   readonly #budget: Budget;
   readonly #otherLane: OtherLane;
+  readonly #formerLoad: FormerLoad;
+  /** Whether other clients have taken a part of the former load's share. */
+  #hasLostShare = false;
   /** The latency that yielding has not lowered. A drain resets it to 0. */
   #adoptedMs: number;
   /** The estimator's latency, without the changes that its jitter explains. */
@@ -37,10 +48,11 @@ export class Limit {
   /** Since when the latency has stayed the same, and the estimator's rate at that time. */
   readonly #level = { at: 0, latencyMs: 0, rate: 0 };
 
-  constructor(estimator: Estimator, budget: Budget, otherLane: OtherLane, now: number, adoptedMs = 0) {
+  constructor({ estimator, budget, otherLane, formerLoad }: LimitDeps, now: number, adoptedMs = 0) {
     this.#estimator = estimator;
     this.#budget = budget;
     this.#otherLane = otherLane;
+    this.#formerLoad = formerLoad;
     this.#adoptedMs = adoptedMs;
     this.rate = this.#highestRate = estimator.rate;
     this.#latencyMs = estimator.latencyMs;
@@ -75,6 +87,7 @@ export class Limit {
     this.#highestRate = Math.max(this.rate, latencyMs < this.#targetMs ? 0 : this.#highestRate);
     this.#isRateOutdated = this.rate < this.#highestRate &&
       (this.#isRateOutdated || (this.#isOwnQueueDraining && this.#estimator.isMixed));
+    this.#hasLostShare ||= this.#formerLoad.hasLostShare(this.rate, latencyMs);
     if (this.#meetsTarget) {
       if (this.#adoptedMs <= floorMs) this.#drains.onTargetMet();
       this.#restart(now);
@@ -132,7 +145,14 @@ export class Limit {
     );
     const nearMs = Math.min(distanceMs, baseMs) + targetQueueMs(this.#sharedBudgetMs);
     const halfwayMs = baseMs < budgetMs ? (baseMs + budgetMs) / 2 : Infinity;
-    return Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs);
+    return Math.max(Math.min(Math.max(nearMs, baseMs * HEADROOM), halfwayMs), this.#regainingMs);
+  }
+
+  /** The target that regains a lost share; otherwise 0. It keeps a reserve, because the store may have become slower. */
+  get #regainingMs(): number {
+    const { latencyMs } = this.#formerLoad;
+    const maxMs = this.#sharedBudgetMs / HEADROOM;
+    return this.#hasLostShare && latencyMs < maxMs ? Math.min(latencyMs * HEADROOM, maxMs) : 0;
   }
 
   /**

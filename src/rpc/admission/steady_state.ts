@@ -5,42 +5,53 @@
 import type { Estimator } from "./estimator.ts";
 import { HEADROOM, NOISE } from "./thresholds.ts";
 
+/** The means of half a period, weighted by time. */
+export interface MeanLoad {
+  readonly pending: number;
+  readonly latencyMs: number;
+}
+
 export class SteadyState {
-  #pending = 0;
-  #latencyMs = 0;
-  /** The mean of the previous half period, and the sums of the current one, weighted by time. */
-  #previousPending = 0;
+  #load = NO_LOAD;
+  /** The previous half period, and the sums of the current one. */
+  #previous = NO_LOAD;
   #sums = { ms: 0, pending: 0, latency: 0 };
 
   /** Whether about as many requests are pending as then, and the store is no slower. */
   matches(pending: number, latencyMs: number): boolean {
-    return pending * HEADROOM > this.#pending && pending < this.#pending * HEADROOM &&
-      latencyMs < this.#latencyMs * NOISE;
+    const load = this.#load;
+    return pending * HEADROOM > load.pending && pending < load.pending * HEADROOM &&
+      latencyMs < load.latencyMs * NOISE;
   }
 
-  /** Records an interval. The load is steady if it is the same in both halves of a period. */
-  observe({ intervalMs, latencyMs }: Estimator, pending: number, periodMs: number): void {
-    // The lane was idle.
-    if (intervalMs > periodMs / 2) return this.interrupt();
+  /** Records an interval. If it completes a period, returns both halves. The load is steady if they are the same. */
+  observe(
+    { intervalMs, latencyMs }: Estimator,
+    pending: number,
+    periodMs: number,
+  ): readonly [MeanLoad, MeanLoad] | undefined {
     const sums = this.#sums;
     sums.ms += intervalMs;
     sums.pending += pending * intervalMs;
     sums.latency += latencyMs * intervalMs;
-    if (sums.ms < periodMs / 2) return;
-    const mean = sums.pending / sums.ms;
-    if (Math.abs(mean - this.#previousPending) < mean * STEADY) {
-      this.#pending = mean;
-      this.#latencyMs = sums.latency / sums.ms;
-    }
+    if (sums.ms < periodMs / 2) return undefined;
+    const first = this.#previous;
     this.interrupt();
-    this.#previousPending = mean;
+    // The lane was idle.
+    if (intervalMs > periodMs / 2) return undefined;
+    const second = this.#previous = { pending: sums.pending / sums.ms, latencyMs: sums.latency / sums.ms };
+    if (first === NO_LOAD) return undefined;
+    if (Math.abs(second.pending - first.pending) < second.pending * STEADY) this.#load = second;
+    return [first, second];
   }
 
   /** Discards the current measurement, after a timeout, a rejection or a limit. */
   interrupt(): void {
-    this.#previousPending = 0;
+    this.#previous = NO_LOAD;
     this.#sums = { ms: 0, pending: 0, latency: 0 };
   }
 }
 
-const STEADY = 0.05;
+const NO_LOAD: MeanLoad = { pending: 0, latencyMs: 0 };
+/** Loads that differ by less than this part are the same. */
+export const STEADY = 0.05;

@@ -8,6 +8,7 @@ import { Budget } from "./budget.ts";
 import { burstSendAt } from "./burst.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
+import { FormerLoad } from "./former_load.ts";
 import { Lag } from "./lag.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { OtherLane } from "./other_lane.ts";
@@ -51,6 +52,7 @@ export class Window {
   readonly #lag = new Lag();
   readonly #plateau = new Plateau();
   readonly #steady = new SteadyState();
+  readonly #formerLoad = new FormerLoad();
   #hasQueue = false;
   #isLivelocked = false;
   #limit: Limit | undefined;
@@ -129,6 +131,7 @@ export class Window {
   onRequest(waiting: number, now: number): void {
     const { latencyMs, inFlight } = this.#estimator;
     this.#plateau.onRequest(inFlight + waiting + 1, now);
+    if (now - this.#sentAt > Math.max(this.budget.ms, QUIET_MS) * MEMORY_BUDGETS) this.#formerLoad.forget();
     if (this.state === "open" || waiting > 0) return;
     if ((this.#silence.flow ?? this.#estimator).inFlight >= MIN_OVERLOAD_REQUESTS) return;
     if (now - this.#confirmedAt <= QUIET_MS + Math.min(latencyMs, this.budget.ms)) return;
@@ -172,6 +175,7 @@ export class Window {
     if (this.#estimator.inFlight >= MIN_OVERLOAD_REQUESTS) this.#timedOutAt = now;
     this.#testedMs = 0;
     this.#steady.interrupt();
+    if (this.state !== "open") this.#formerLoad.onOverload(sample.timeoutMs, now);
     this.#plateau.interrupt(now);
     this.#limit?.onTimeout(sample.sentAt);
     this.stalls.onTimeout(sample, now);
@@ -216,10 +220,7 @@ export class Window {
     }
     const isLivelocked = this.#isLivelocked = backlog.isLivelocked;
     if (isLivelocked) this.#queueAt = this.#excessAt = now;
-    // A shorter period would end before the transactions of an overload begin to fail.
-    const periodMs = Math.max(this.budget.ms * backlog.roundTrips, QUIET_MS);
-    if (this.#limit !== undefined || backlog.isShedding) this.#steady.interrupt();
-    else this.#steady.observe(this.#estimator, backlog.pending, periodMs);
+    this.#recordLoad(backlog, now);
     // The base may be that of the fastest requests. However, TiKV's queue also has jitter.
     const noiseMs = this.#isCongested() ? 0 : Math.min(jitterMs, baseMs);
     const hasTrouble = this.#limit !== undefined || now - this.#timedOutAt < this.budget.ms * MEMORY_BUDGETS;
@@ -270,6 +271,17 @@ export class Window {
    */
   liftedMs(pending: number, now: number): number {
     return this.#isBehindOthers(now) && this.#fits(pending) ? this.#estimator.latencyAt(pending) : Infinity;
+  }
+
+  #recordLoad({ pending, roundTrips, isShedding }: Backlog, now: number): void {
+    if (this.#limit !== undefined || isShedding) {
+      this.#formerLoad.onOverload(this.#estimator.intervalMs, now);
+      return this.#steady.interrupt();
+    }
+    // A shorter period would end before the transactions of an overload begin to fail.
+    const periodMs = Math.max(this.budget.ms * roundTrips, QUIET_MS);
+    const halves = this.#steady.observe(this.#estimator, pending, periodMs);
+    if (halves !== undefined) this.#formerLoad.observe(...halves, periodMs, now);
   }
 
   /** Under a limit, fixed callers that would all have time without it only lose their share to other clients. */
@@ -336,7 +348,16 @@ export class Window {
 
   #startLimit(now: number): Limit {
     this.#estimator.limitedAt = Math.min(this.#estimator.limitedAt, now);
-    return this.#limit ??= new Limit(this.#estimator, this.budget, this.otherLane, now, this.#testedMs);
+    return this.#limit ??= new Limit(
+      {
+        estimator: this.#estimator,
+        budget: this.budget,
+        otherLane: this.otherLane,
+        formerLoad: this.#formerLoad,
+      },
+      now,
+      this.#testedMs,
+    );
   }
 
   #endLimit(): void {
