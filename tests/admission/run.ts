@@ -12,6 +12,7 @@ import {
   Playground,
   SeededRandom,
 } from "../../src/playground/mod.ts";
+import { addQueue } from "../helpers/method_queue.ts";
 import { type Disturbance, type Load, type Scene, SPANNING_WORKLOADS, strengthAt } from "./scene.ts";
 
 export interface Call {
@@ -73,7 +74,7 @@ class Stage {
   }
 
   async #startCluster(): Promise<Playground> {
-    const { seed, stores, roundTripMs, jitter, disturbance } = this.#scene;
+    const { seed, stores, roundTripMs, jitter, disturbance, writeCapacity } = this.#scene;
     const random = new SeededRandom(seed);
     let pdAddresses: readonly string[] = [];
     const network = new MemoryNetwork({ clock: this.clock, random }, {
@@ -90,7 +91,13 @@ class Stage {
     for (let region = 1; region < 2 * stores.length; region++) await cluster.split(`${region}`);
     for (const [index, { id }] of cluster.stores().entries()) {
       cluster.setStoreCapacity(id, this.#capacityOf(index));
-      this.#queueWrites(cluster, id);
+      if (writeCapacity !== undefined) {
+        addQueue({ cluster, clock: this.clock }, {
+          storeId: id,
+          method: DATA_WRITES,
+          perSecond: writeCapacity,
+        });
+      }
       for (const region of [index, index + stores.length]) {
         if (!cluster.regionOf(`${region}/`).peers.some(({ storeId }) => storeId === id)) {
           await cluster.addPeer(`${region}/`, id);
@@ -113,20 +120,6 @@ class Stage {
       return capacity.serviceMs * (1 + noise) * (1 + excess * strengthAt(this.#scene, this.#now));
     };
     return { serviceMs, concurrency: capacity.concurrency };
-  }
-
-  #queueWrites(cluster: Playground, storeId: bigint): void {
-    const { writeCapacity } = this.#scene;
-    if (writeCapacity === undefined) return;
-    const { clock } = this;
-    let freeAt = 0;
-    cluster.faults.add({ storeId, method: DATA_WRITES }, {
-      type: "delay",
-      get ms(): number {
-        freeAt = Math.max(freeAt, clock.now()) + 1_000 / writeCapacity;
-        return freeAt - clock.now();
-      },
-    });
   }
 
   /** Applies the disturbances that are faults of the playground. They all affect the first store or region. */

@@ -4,8 +4,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Draw } from "../../admission/scene.ts";
+import { addQueue } from "../../helpers/method_queue.ts";
 import { countOutcomes, offerLoad, WORKLOADS } from "../../helpers/offered_load.ts";
-import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
 const TIMEOUT_SECONDS = 20;
@@ -13,34 +14,20 @@ const TIMEOUT_SECONDS = 20;
 const KNOWN_SHARES: Record<number, number> = { 3: 0.79, 12: 0.74 };
 const { run } = WORKLOADS["optimistic transactions"];
 
-/** Gives a method a queue of its own, and returns a function that returns its longest delay. */
-function addQueue({ cluster, clock }: VirtualCluster, method: string, perSecond: number): () => number {
-  let [freeAt, longestMs] = [0, 0];
-  cluster.faults.add({ method }, {
-    type: "delay",
-    get ms(): number {
-      freeAt = Math.max(freeAt, clock.now()) + 1_000 / perSecond;
-      longestMs = Math.max(longestMs, freeAt - clock.now());
-      return freeAt - clock.now();
-    },
-  });
-  return () => longestMs;
-}
-
 for (let seed = 1; seed <= 12; seed++) {
   test(`the rate of an import's reads does not make its writes time out (seed ${seed})`, SLOW, async () => {
     await withVirtualCluster(async (fixture) => {
       const draw = new Draw(seed);
       const writesPerSecond = draw.log(30, 80);
       const client = await fixture.open();
-      addQueue(fixture, "KvGet", writesPerSecond * draw.log(3, 10));
-      const longestMs = addQueue(fixture, "KvPrewrite", writesPerSecond);
+      addQueue(fixture, { method: "KvGet", perSecond: writesPerSecond * draw.log(3, 10) });
+      const writes = addQueue(fixture, { method: "KvPrewrite", perSecond: writesPerSecond });
       await run(client, -1);
       const capacity = writesPerSecond * TIMEOUT_SECONDS;
       const length = Math.round(capacity * draw.log(0.6, 1.6));
       const results = await Promise.allSettled(Array.from({ length }, (_, index) => run(client, index)));
       const committed = results.filter(({ status }) => status === "fulfilled").length;
-      assert.ok(longestMs() < 5_000, `${longestMs()} ms`);
+      assert.ok(writes.longestMs < 5_000, `${writes.longestMs} ms`);
       const expected = Math.min(0.85 * capacity, (KNOWN_SHARES[seed] ?? 1) * Math.min(length, capacity));
       assert.ok(committed >= expected, `${committed} of ${length}`);
     }, { stores: 1 });

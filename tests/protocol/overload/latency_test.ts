@@ -5,27 +5,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Client, ClientEvent } from "../../../mod.ts";
 import { ManualClock, MemoryNetwork, SeededRandom } from "../../../src/playground/mod.ts";
+import { addQueue } from "../../helpers/method_queue.ts";
 import { countOutcomes, goodput, offerLoad, WORKLOADS } from "../../helpers/offered_load.ts";
 import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
 const WRITES_PER_SECOND = 200;
-
-/**
- * Gives prewrites a queue that reads do not share, as TiKV's scheduler is, and returns a function that stalls it.
- * Their responses are sent every `batchMs`.
- */
-function queueWrites({ cluster, clock }: VirtualCluster, batchMs: number): (ms: number) => void {
-  let freeAt = 0;
-  cluster.faults.add({ method: "KvPrewrite" }, {
-    type: "delay",
-    get ms(): number {
-      freeAt = Math.max(freeAt, clock.now()) + 1_000 / WRITES_PER_SECOND;
-      return Math.ceil(freeAt / batchMs) * batchMs - clock.now();
-    },
-  });
-  return (ms) => freeAt = Math.max(freeAt, clock.now()) + ms;
-}
 
 function update(client: Client, index: number): Promise<unknown> {
   return WORKLOADS["optimistic transactions"].run(client, index);
@@ -36,7 +21,7 @@ for (const batchMs of [1, 40, 150]) {
     await withVirtualCluster(async (fixture) => {
       const client = await fixture.open({ timeoutMs: 2_000 });
       await update(client, -1);
-      queueWrites(fixture, batchMs);
+      addQueue(fixture, { method: "KvPrewrite", perSecond: WRITES_PER_SECOND, batchMs });
       const records = await offerLoad(
         fixture,
         [[1.5 * WRITES_PER_SECOND, 12]],
@@ -52,7 +37,7 @@ test("a store on which every write times out recovers although the reads stay fa
   await withVirtualCluster(async (fixture) => {
     const client = await fixture.open({ timeoutMs: 2_000 });
     await update(client, -1);
-    queueWrites(fixture, 1)(3_000);
+    addQueue(fixture, { method: "KvPrewrite", perSecond: WRITES_PER_SECOND, batchMs: 1 }).stall(3_000);
     const records = await offerLoad(
       fixture,
       [[1.5 * WRITES_PER_SECOND, 24]],
