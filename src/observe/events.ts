@@ -102,8 +102,8 @@ export type ClientEvent =
     /** Empty for the calls that wait to start, whose stores are not known yet. */
     readonly address: string;
     /**
-     * `writes` also has the reads of transactions. Without an address, `writes` has the transactions that wait for
-     * the stores, and `reads` has the calls of any kind that wait for CPU time.
+     * `writes` usually also has the reads of transactions. Without an address, `writes` has the transactions that
+     * wait for the stores, and `reads` has the calls of any kind that wait for CPU time.
      */
     readonly lane: "reads" | "writes";
     /** How many requests may be in flight; undefined if the store is not congested. */

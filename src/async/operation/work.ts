@@ -23,7 +23,7 @@ export class Work {
   /** When the call that made its first request began. */
   startedAt: number | undefined;
   /** The admission lane of its latest request. In any other lane, it counts as a new call. */
-  lane: { onShortTransaction(): void } | undefined;
+  lane: { onShortTransaction(): void; onReadOnlyTransaction(): void } | undefined;
   /** The `TransactionProfile` that has recorded its latest request. */
   profile: object | undefined;
   /** How many lanes have admitted it while they were shedding other work. */
@@ -79,6 +79,11 @@ export class Work {
   /** Records that its transaction has succeeded. */
   onSuccess(): void {
     if (this.roundTrips === 1) this.lane?.onShortTransaction();
+  }
+
+  /** Records that its transaction has ended without a write or a lock. One whose last read failed may have had some. */
+  onReadOnlyEnd(): void {
+    if (this.idleSince !== undefined) this.lane?.onReadOnlyTransaction();
   }
 
   onLateWriteResponse(hasLeftNoLock: boolean): void {

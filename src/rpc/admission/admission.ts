@@ -10,6 +10,7 @@ import { FixedCallers } from "./fixed_callers.ts";
 import { Lane, type LaneDeps } from "./lane.ts";
 import type { AdmissionRequest } from "./lane_request.ts";
 import type { QueueDeps } from "./queue.ts";
+import { ReadRouting } from "./read_routing.ts";
 import { StartQueue } from "./start_queue.ts";
 
 export class Admission {
@@ -20,10 +21,12 @@ export class Admission {
   /** See `LaneDeps`. It is set when the client first uses transactions. */
   isCleanupUrgent: (() => boolean) | undefined;
   readonly #deps: LaneDeps;
+  readonly #routing: ReadRouting;
   readonly #stores = new Map<string, { readonly reads: Lane; readonly writes: Lane }>();
 
   constructor(deps: QueueDeps & Pick<LaneDeps, "distanceMs" | "pdLatencyMs">) {
     this.callQueue = new CallQueue(deps);
+    this.#routing = new ReadRouting(deps.clock);
     const fixedCallers = new FixedCallers({
       callers: () => deps.calls.callers,
       backlog: (now) => ({
@@ -35,6 +38,7 @@ export class Admission {
     this.starts = new StartQueue({
       ...deps,
       fixedCallers,
+      routing: this.#routing,
       isEveryLane: (matches) => this.#isEveryLane(matches),
       transactionMs: (timeoutMs) => this.#transactionMs(timeoutMs),
     });
@@ -42,6 +46,7 @@ export class Admission {
       ...deps,
       fixedCallers,
       onTransaction: () => this.starts.onAdmitted(),
+      onReadOnlyTransaction: () => this.#routing.onReadOnlyTransaction(),
       succeededTransactions: () => this.starts.successes,
       isCleanupUrgent: () => this.isCleanupUrgent?.() === true,
       isProcessBehind: () => this.callQueue.isBehind,
@@ -53,13 +58,11 @@ export class Admission {
     };
   }
 
-  /**
-   * Returns the lane of a request. The reads of transactions share one with the writes, so that no more
-   * transactions start than can commit. Other reads have their own, and continue when the store's writes stall.
-   */
+  /** Returns the lane of a request. Reads outside transactions have their own, and continue when the writes stall. */
   lane(address: string, { command, operation }: AdmissionRequest): Lane {
     const { reads, writes } = this.#stores.get(address) ?? this.#open(address);
-    return command.isWrite || operation.existingWork?.isTransaction === true ? writes : reads;
+    if (command.isWrite) return writes;
+    return operation.existingWork?.isTransaction === true && !this.#routing.avoids(writes) ? writes : reads;
   }
 
   /**

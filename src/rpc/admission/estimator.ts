@@ -108,6 +108,13 @@ export class Estimator {
     return this.baseMs + (this.latencyMs - this.baseMs) * load / this.load;
   }
 
+  /** Whether reads with this latency neither wait in the lane's queue nor compete with it for CPU time. */
+  isBypassedBy(readMs: number, budgetMs: number): boolean {
+    // PD can be farther away than the store.
+    const delayMs = readMs - Math.min(readMs, this.#lowestReadMs, this.distanceMs());
+    return isQueued(this.latencyMs, readMs + delayMs * BYPASS_RATIO, budgetMs);
+  }
+
   /** TiKV queues reads apart from writes, and by priority. Writes of data wait for Raft, and most locks do not. */
   flow({ isWrite, cost: { writesData } }: Descriptor<unknown, unknown>, priority = 0): Flow {
     const hasLockWaits = isWrite && !writesData;
@@ -250,10 +257,8 @@ export class Estimator {
       if (flow.served > 0 || hasOvertaken) readMs = Math.max(readMs, flow.latencyMs);
     }
     if (readMs === 0) return;
-    // PD can be farther away than the store.
     this.#lowestReadMs = Math.min(this.#lowestReadMs, readMs);
-    const sharedMs = readMs + (readMs - Math.min(this.#lowestReadMs, this.distanceMs())) * BYPASS_RATIO;
-    this.readWeight = isQueued(this.latencyMs, sharedMs, budgetMs) ? readMs / this.latencyMs : 1;
+    this.readWeight = this.isBypassedBy(readMs, budgetMs) ? readMs / this.latencyMs : 1;
   }
 
   /** The responses of a faster flow count less, as its requests do in `inFlight`. */

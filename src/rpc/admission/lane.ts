@@ -3,6 +3,7 @@
 
 import { afterPendingIo } from "../../async/time/pending_io.ts";
 import { withoutStackTrace } from "../../async/operation/rejections.ts";
+import type { Work } from "../../async/operation/work.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
@@ -22,6 +23,7 @@ import {
 import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
+import { isRerouted } from "./read_routing.ts";
 import { mayBeLonger, type ShortCalls } from "./short_calls.ts";
 import type { Attempt } from "./silence.ts";
 import { NEGLIGIBLE, NOISE, WRITE_SHARE } from "./thresholds.ts";
@@ -34,8 +36,10 @@ export interface LaneDeps extends QueueDeps {
   readonly distanceMs: () => number;
   /** The current round trip to PD. It is 0 if unknown. */
   readonly pdLatencyMs: () => number;
-  /** Called when a transaction sends its first request. */
+  /** Called when a transaction sends its first request, other than a rerouted read. */
   readonly onTransaction: () => void;
+  /** Called when a transaction ends after it has only read. */
+  readonly onReadOnlyTransaction: () => void;
   /** How many `client.transaction()` calls have succeeded, on any store. */
   readonly succeededTransactions: () => number;
   /** Whether so many background tasks are pending that the client may soon skip new ones. */
@@ -106,14 +110,18 @@ export class Lane implements Outlet<WaitingRequest> {
     if (!command.cost.endsLocks) window.budget.add(budgetMs, estimator.baseMs, now);
     else if (command !== KvTxnHeartBeat) window.budget.addCleanup(budgetMs, now);
     const isNewCall = !command.cost.endsLocks &&
-      (work === undefined ? operation.attempts === 0 : work.lane !== this);
+      (work === undefined ? operation.attempts === 0 : !this.#continues(work));
     const deadline = earlierDeadline(operation);
     if (work !== undefined) {
       work.lane = this;
       work.startedAt ??= deadline.startedAt;
     }
     estimator.arrivals.onRequest(window.budget.ms * this.#transactions.weightedRoundTrips(), now);
-    if (isNewCall) estimator.arrivals.onCall(now - deadline.startedAt);
+    if (isNewCall) {
+      estimator.arrivals.onCall(now - deadline.startedAt);
+      // The lane of the writes would otherwise take the rerouting for the end of its surge.
+      if (isRerouted(work, this)) this.other?.estimator.arrivals.onCall(now - deadline.startedAt);
+    }
     window.onRequest(queue.length, now);
     if (queue.hasReportedWindow && window.state === "open") queue.report(now);
     const isLate = command.cost.writesData &&
@@ -140,7 +148,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.#mayHaveContention ||= waiter.flow.hasLockWaits && waiter.command !== KvBatchRollback;
       // A single call has no work until it waits.
       work.lane = this;
-      if (waiter.progress !== "here") work.addWaiting(waiter);
+      if (waiter.progress !== "here" && !isRerouted(work, this)) work.addWaiting(waiter);
       this.queue.add(waiter, now, (error) => {
         timer?.cancel();
         this.window.onWaited(this.#deps.clock.now());
@@ -241,6 +249,10 @@ export class Lane implements Outlet<WaitingRequest> {
   onShortTransaction(): void {
     this.#excess.onShortSuccess();
     this.#transactions.onShortTransaction();
+  }
+
+  onReadOnlyTransaction(): void {
+    this.#deps.onReadOnlyTransaction();
   }
 
   neededMs(waiter: WaitingRequest): number {
@@ -348,14 +360,22 @@ export class Lane implements Outlet<WaitingRequest> {
     return command.isWrite ? ms * WRITE_SHARE : ms;
   }
 
+  /** Whether the work's latest request was in this lane. A transaction can use both lanes of a store. */
+  #continues({ lane, isTransaction }: Work): boolean {
+    return lane === this || (isTransaction && lane === this.other);
+  }
+
   #admit(request: AdmissionRequest, attempt: Attempt, now: number): Permit {
     const work = request.operation.existingWork;
     if (canWaitForLock(request.command)) {
       this.#lockRequests++;
       if (work !== undefined) work.hasLocks = true;
     }
-    if (work?.isTransaction === true && work.progressIn(this) === "none") this.#deps.onTransaction();
-    work?.start(this, this.isShedding);
+    // A rerouted read gains its transaction no precedence over new calls, and shows no room for more of them.
+    if (work !== undefined && !isRerouted(work, this)) {
+      if (work.isTransaction && work.progressIn(this) === "none") this.#deps.onTransaction();
+      work.start(this, this.isShedding);
+    }
     this.window.onSent(attempt, now);
     return new Permit(this, request, attempt, now);
   }

@@ -111,7 +111,7 @@ export class Rank<W extends Waiter> {
     // The calls of an import are the longer work, until they run out of time.
     const oldest = this.#groupOf(call).byDeadline.first ?? call;
     const isImport = outlasts(oldest, first) && canWaitFor(oldest, first, now);
-    if (!call.writesData || first.writesData) return !isImport && this.#hasTurn(fairRound);
+    if (!countsAsWrite(call) || countsAsWrite(first)) return !isImport && this.#hasTurn(fairRound);
     return isImport ? this.#turn % TURNS_PER_ROUND === 0 : this.#hasTurn(round);
   }
 
@@ -131,10 +131,16 @@ export class Rank<W extends Waiter> {
     return this.#turn % turnsPerRound < turnsPerRound - 1;
   }
 
-  #groupOf({ rank, progress, writesData }: W): Group<W> {
-    const isNewWrite = progress === "none" && writesData && rank !== RANKS.endsLocks;
+  #groupOf(waiter: W): Group<W> {
+    const { rank, progress } = waiter;
+    const isNewWrite = progress === "none" && countsAsWrite(waiter) && rank !== RANKS.endsLocks;
     return isNewWrite ? this.#newWrites : this.#groups[progress];
   }
+}
+
+/** A write that follows reads in the store's other lane takes the place of its transaction's first read. */
+function countsAsWrite({ writesData, progress, roundTrips }: Waiter): boolean {
+  return writesData && (progress !== "none" || roundTrips <= 1);
 }
 
 function outlasts(waiter: Waiter, other: Waiter): boolean {

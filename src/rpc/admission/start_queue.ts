@@ -7,10 +7,12 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import type { ErrorKind, TikvError } from "../../errors.ts";
 import type { Lane, LaneDeps } from "./lane.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
+import type { ReadRouting } from "./read_routing.ts";
 import { NEGLIGIBLE } from "./thresholds.ts";
 import { WaitingCall } from "./waiting_call.ts";
 
 export interface StartQueueDeps extends QueueDeps, Pick<LaneDeps, "distanceMs"> {
+  readonly routing: ReadRouting;
   /** Whether the write lanes of all known stores match. */
   readonly isEveryLane: (matches: (lane: Lane) => boolean) => boolean;
   readonly transactionMs: (timeoutMs: number) => number;
@@ -34,7 +36,7 @@ export class StartQueue implements Outlet<WaitingCall> {
 
   /** Returns a promise if the transaction must wait. */
   enter(deadline: Deadline, priority: number | undefined): Promise<void> | undefined {
-    if (!this.#deps.isEveryLane(this.#isOverloaded)) return undefined;
+    if (!this.#deps.isEveryLane(this.#holdsTransactions)) return undefined;
     // A distant transaction would arrive long after the room that started it, and waste its time in the lane.
     if (this.#deps.distanceMs() > (deadline.at - deadline.startedAt) * NEGLIGIBLE) return undefined;
     if (this.queue.length === 0) this.#credit = 0;
@@ -77,11 +79,16 @@ export class StartQueue implements Outlet<WaitingCall> {
     return call.error(kind, `Cannot start the transaction: ${reason}`, this.#deps);
   }
 
+  /** A transaction may turn out to be read-only, and need nothing of a lane that its reads avoid. */
+  readonly #holdsTransactions = (lane: Lane): boolean =>
+    this.#isOverloaded(lane) && !this.#deps.routing.avoids(lane);
+
   /** A lane's queue is empty for a moment when its waiters have all been late at once. */
-  readonly #isOverloaded = (lane: Lane): boolean =>
-    (lane.isShedding && lane.queue.finiteBacklog === undefined) ||
-    (this.queue.length > 0 && lane.window.state === "limited" &&
-      lane.queue.hasRejected(this.#deps.clock.now()));
+  #isOverloaded(lane: Lane): boolean {
+    return (lane.isShedding && lane.queue.finiteBacklog === undefined) ||
+      (this.queue.length > 0 && lane.window.state === "limited" &&
+        lane.queue.hasRejected(this.#deps.clock.now()));
+  }
 }
 
 const STARTS_PER_ADMISSION = 1.25;

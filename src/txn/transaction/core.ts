@@ -460,6 +460,7 @@ export class TransactionCore implements CommitContext {
     if (state.name === "rolling-back" || state.name === "rolled-back") {
       this.hooks?.onRollback(this, state.cause);
     }
+    if (this.isReadOnly) this.txn.session.work?.onReadOnlyEnd();
     this.#idleDetector?.release();
     this.#idleDetector = undefined;
     this.#finalizer?.cancel();

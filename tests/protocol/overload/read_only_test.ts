@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+// Read-only transactions on a store whose writes are overloaded while its reads stay fast. In virtual time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Client } from "../../../mod.ts";
+import { Draw } from "../../admission/scene.ts";
+import { addQueue } from "../../helpers/method_queue.ts";
+import { type CallRecord, countOutcomes, goodput, offerLoad } from "../../helpers/offered_load.ts";
+import { startVirtualCluster } from "../../helpers/virtual_cluster.ts";
+
+const SLOW = { timeout: 300_000 };
+const WRITES_PER_SECOND = 100;
+/** The overload begins after a usual load. */
+const [FROM, TO] = [3, 11];
+
+type Call = (client: Client, key: string) => Promise<unknown>;
+
+/** The rates are multiples of the store's capacity for writes, before and during the overload. */
+type Stream = readonly [call: Call, before: number, during: number];
+
+const read: Call = (client, key) => client.transaction((txn) => txn.get(key));
+const write: Call = (client, key) => client.transaction((txn) => txn.put(key, "value"));
+const update: Call = (client, key) =>
+  client.transaction(async (txn) => txn.put(key, await txn.get(key) ?? "value"));
+const lock: Call = (client, key) =>
+  client.transaction(async (txn) => txn.put(key, await txn.getForUpdate(key) ?? "value"), {
+    mode: "pessimistic",
+  });
+const readManually: Call = async (client, key) => {
+  await using txn = await client.begin();
+  return await txn.get(key);
+};
+
+/**
+ * Returns the calls that each stream starts during the overload.
+ * @param requests the store's capacity for requests of any kind, as a multiple of that for writes
+ */
+async function offer(draw: Draw, streams: readonly Stream[], requests = 100): Promise<CallRecord[][]> {
+  await using fixture = await startVirtualCluster({
+    stores: 1,
+    storeCapacity: { serviceMs: 2_000 / (requests * WRITES_PER_SECOND), concurrency: 2 },
+  }, { timeoutMs: draw.log(600, 1_800) });
+  addQueue(fixture, { method: "KvPrewrite", perSecond: WRITES_PER_SECOND });
+  return await fixture.clock.run(Promise.all(streams.map(async ([call, before, during], stream) => {
+    const records = await offerLoad(
+      fixture,
+      [[before * WRITES_PER_SECOND, FROM], [during * WRITES_PER_SECOND, TO - FROM]],
+      (index) => call(fixture.client, `${stream}/${index}`),
+    );
+    return records.filter(({ startedAt }) => startedAt >= FROM * 1_000);
+  })));
+}
+
+function shareOf(outcome: string, records: readonly CallRecord[]): number {
+  return (countOutcomes(records)[outcome] ?? 0) / records.length;
+}
+
+/** The writes that succeed in the second half of the overload, as a part of the capacity. */
+function writeGoodput(records: readonly CallRecord[]): number {
+  return goodput(records, (FROM + TO) / 2, TO) / WRITES_PER_SECOND;
+}
+
+for (let seed = 1; seed <= 12; seed++) {
+  test(`read-only transactions succeed while the writes are overloaded (seed ${seed})`, SLOW, async () => {
+    const draw = new Draw(seed);
+    const readers = draw.log(0.3, 4);
+    const [reads = [], writes = []] = await offer(draw, [
+      [seed % 3 === 0 ? readManually : read, readers, readers],
+      [draw.pick([write, update, lock]), 0.3, draw.log(2, 5)],
+    ]);
+    assert.ok(shareOf("ok", reads) >= 0.98, JSON.stringify(countOutcomes(reads)));
+    assert.ok(writeGoodput(writes) >= 0.8, `goodput is ${writeGoodput(writes)}`);
+    assert.ok(shareOf("undetermined", writes) < 0.001, JSON.stringify(countOutcomes(writes)));
+  });
+}
+
+for (let seed = 1; seed <= 4; seed++) {
+  test(
+    `updates and blind writes share a store beside read-only transactions (seed ${seed})`,
+    SLOW,
+    async () => {
+      const draw = new Draw(seed);
+      const slowUpdate: Call = (client, key) =>
+        client.transaction(async (txn) => {
+          for (let row = 0; row < 4; row++) await txn.get(`${key}/${row}`);
+          txn.put(key, "value");
+        });
+      const [, ...writers] = await offer(draw, [
+        [read, 1, 1],
+        [slowUpdate, 0.2, draw.log(1.5, 3)],
+        [write, 0.2, draw.log(1.5, 3)],
+      ]);
+      const shares = writers.map(writeGoodput);
+      assert.ok(Math.min(...shares) >= 0.15, `${shares}`);
+    },
+  );
+
+  test(
+    `the reads of rejected updates do not take the store from the writes (seed ${seed})`,
+    SLOW,
+    async () => {
+      const draw = new Draw(seed);
+      const [, writes = []] = await offer(draw, [[read, 0.5, 0.5], [update, 0.3, 10]], draw.log(5, 9));
+      assert.ok(writeGoodput(writes) >= 0.8, `goodput is ${writeGoodput(writes)}`);
+    },
+  );
+}
+
+test("if every transaction writes, most of the excess does not run its callback", SLOW, async () => {
+  let callbacks = 0;
+  const counted: Call = (client, key) =>
+    client.transaction(async (txn) => {
+      callbacks++;
+      txn.put(key, await txn.get(key) ?? "value");
+    });
+  const [writes = []] = await offer(new Draw(1), [[counted, 0, 8]]);
+  assert.ok(callbacks < writes.length / 2, `${callbacks} callbacks for ${writes.length} calls`);
+});
