@@ -159,7 +159,9 @@ export class Estimator {
     const latencyMs = Math.max(now - sample.sentAt, MIN_LATENCY_MS);
     const { flow } = sample;
     flow.onServed(sample, latencyMs, sample.sentAt > this.limitedAt, now);
-    const isLight = sample.flowLoad < MIN_OVERLOAD_REQUESTS || !this.arrivals.isSurge;
+    // The first writes of a burst of transactions are few, but can wait behind all of its reads.
+    const isLight = !this.arrivals.isSurge ||
+      (sample.flowLoad < MIN_OVERLOAD_REQUESTS && !isQueued(this.latencyMs, this.baseMs, budgetMs));
     if (isLight || latencyMs < flow.lightMs) flow.lightMs = latencyMs;
     this.inFlight -= flow.dropStragglers(flow, latencyMs, now) +
       (flow.lockFlow?.dropStragglers(flow, latencyMs, now) ?? 0);

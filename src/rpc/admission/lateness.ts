@@ -5,12 +5,12 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { attemptSendAt } from "./burst.ts";
 import type { Estimator } from "./estimator.ts";
 import type { Flow } from "./flow.ts";
-import { type AdmissionRequest, queueRankOf, type WaitingRequest } from "./lane_request.ts";
+import { type AdmissionRequest, type WaitingRequest } from "./lane_request.ts";
 import type { AdmissionQueue } from "./queue.ts";
 import { isShort } from "./short_calls.ts";
 import { HEADROOM, isQueued, isSlowToMeasure, MIN_OPEN_SIZE, MIN_OVERLOAD_REQUESTS } from "./thresholds.ts";
 import type { TransactionProfile } from "./transaction_profile.ts";
-import { RANKS, type Waiter } from "./waiter.ts";
+import { rankOf, RANKS, type Waiter } from "./waiter.ts";
 import type { Window } from "./window.ts";
 
 type QueueState = Pick<AdmissionQueue<Waiter>, "isShedding" | "finiteBacklog" | "started">;
@@ -52,8 +52,11 @@ export class Lateness {
   attemptAt(request: AdmissionRequest, flow: Flow, expiresAt: number): number {
     const { arrivals, distanceMs } = this.#estimator;
     if (flow.inFlight < MIN_OPEN_SIZE || flow.hasLockWaits || !arrivals.isSurge) return -Infinity;
-    if (this.#window.state === "silent" || queueRankOf(request) <= RANKS.high) return -Infinity;
-    const { operation, attemptTimeoutMs } = request;
+    const { command, operation, attemptTimeoutMs, priority } = request;
+    // The prewrite of a pessimistic transaction waits too, or all that have got their locks would overrun the store.
+    if (this.#window.state === "silent" || command.cost.endsLocks || rankOf(priority) === RANKS.high) {
+      return -Infinity;
+    }
     // Any number of requests can follow the read of a transaction.
     if (flow.isRead && operation.existingWork?.isTransaction === true) return -Infinity;
     if (isSlowToMeasure(flow.lightMs, attemptTimeoutMs)) return -Infinity;

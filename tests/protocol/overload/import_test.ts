@@ -3,6 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { kindOf } from "../../../src/errors.ts";
 import { Draw } from "../../admission/scene.ts";
 import { addQueue } from "../../helpers/method_queue.ts";
 import { countOutcomes, offerLoad, WORKLOADS } from "../../helpers/offered_load.ts";
@@ -32,6 +33,38 @@ for (let seed = 1; seed <= 12; seed++) {
       assert.ok(committed >= expected, `${committed} of ${length}`);
     }, { stores: 1 });
   });
+}
+
+for (let seed = 1; seed <= 6; seed++) {
+  for (const mode of ["optimistic", "pessimistic"] as const) {
+    test(
+      `a burst of ${mode} transactions that has time finishes (seed ${seed})`,
+      SLOW,
+      async () => {
+        await withVirtualCluster(async (fixture) => {
+          const draw = new Draw(seed);
+          const writesPerSecond = draw.log(30, 80);
+          const length = Math.round(writesPerSecond * TIMEOUT_SECONDS * draw.between(0.7, 0.8));
+          const client = await fixture.open();
+          // The first writes wait behind all reads or lock requests, and then have a much slower queue of their own.
+          const serviceMs = draw.between(700, 1_500) / length;
+          for (const { id } of fixture.cluster.stores()) {
+            fixture.cluster.setStoreCapacity(id, { serviceMs, concurrency: 1 });
+          }
+          addQueue(fixture, { method: "KvPrewrite", perSecond: writesPerSecond });
+          const update = (key: string): Promise<unknown> =>
+            client.transaction(async (txn) => {
+              txn.put(key, await (mode === "optimistic" ? txn.get(key) : txn.getForUpdate(key)) ?? "value");
+            }, { mode });
+          await update("first");
+          const outcomes = await Promise.all(
+            Array.from({ length }, (_, index) => update(`${index}`).then(() => "ok", kindOf)),
+          );
+          assert.deepEqual(countOutcomes(outcomes.map((outcome) => ({ outcome }))), { ok: length });
+        }, { stores: 1 });
+      },
+    );
+  }
 }
 
 for (const delayMs of [300, 500, 2_000]) {
