@@ -147,7 +147,8 @@ class Callers {
   wait(timeouts: number, timeoutMs: number): void {
     for (const to = this.now + timeouts * timeoutMs; this.now < to; this.now += timeoutMs / 8) {
       const { now } = this;
-      this.detector.onWait({ rank: RANKS.normal, startedAt: now, expiresAt: now + timeoutMs } as Waiter, now);
+      const waiter = { rank: RANKS.normal, startedAt: now, orderAt: now, expiresAt: now + timeoutMs };
+      this.detector.onWait(waiter as Waiter, now);
     }
   }
 

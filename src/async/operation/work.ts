@@ -30,6 +30,8 @@ export class Work {
   timesChosen = 0;
   /** Whether it has requested pessimistic locks, so that others may be waiting for its commit. */
   hasLocks = false;
+  /** Whether a transaction has sent reads that avoided a lane of writes. They do not start it. */
+  hasReroutedReads = false;
   /** How often a transaction has sent requests after waiting for earlier ones. */
   roundTrips = 0;
   /** When a transaction began or was last served, until its next request, and the sum of those periods. */

@@ -44,6 +44,8 @@ export class Estimator {
   baseMs = 0;
   /** The latency of the reads and lock requests as a part of `latencyMs` while they bypass the writes; otherwise 1. */
   readWeight = 1;
+  /** Whether the reads bypass the writes, even if the lock requests do not, as under a write quota. */
+  hasFastReads = false;
   /** Whether the reads show that the latency of the writes is a queue. */
   isSaturated = false;
   /** Since when the window has been limited; `Infinity` while it is not. */
@@ -252,15 +254,19 @@ export class Estimator {
 
   /** Reads that were sent before the latest writes and served earlier say nothing, because a shared queue may have grown. */
   #measureReadWeight(budgetMs: number): void {
-    let readMs = 0;
+    let [readMs, lockMs] = [0, 0];
     for (const flow of this.#flows) {
       if (flow === undefined || flow.writesData) continue;
       const hasOvertaken = flow.sentAt > this.sentAt + MIN_LATENCY_MS;
-      if (flow.served > 0 || hasOvertaken) readMs = Math.max(readMs, flow.latencyMs);
+      if (flow.served === 0 && !hasOvertaken) continue;
+      if (flow.isRead) readMs = Math.max(readMs, flow.latencyMs);
+      else lockMs = Math.max(lockMs, flow.latencyMs);
     }
-    if (readMs === 0) return;
-    this.#lowestReadMs = Math.min(this.#lowestReadMs, readMs);
-    this.readWeight = this.isBypassedBy(readMs, budgetMs) ? readMs / this.latencyMs : 1;
+    const ms = Math.max(readMs, lockMs);
+    if (ms === 0) return;
+    this.#lowestReadMs = Math.min(this.#lowestReadMs, ms);
+    this.readWeight = this.isBypassedBy(ms, budgetMs) ? ms / this.latencyMs : 1;
+    if (readMs > 0) this.hasFastReads = this.isBypassedBy(readMs, budgetMs);
   }
 
   /** The responses of a faster flow count less, as its requests do in `inFlight`. */

@@ -43,15 +43,15 @@ export class FixedCallers {
    * Records a new waiter, and returns the start time by which a shedding queue orders it, the latest first. The calls
    * that are served in order go before all earlier ones, which may have too little time left to be sent safely.
    */
-  onWait({ rank, startedAt, expiresAt }: Waiter, now: number): number {
+  onWait({ rank, startedAt, expiresAt, orderAt }: Waiter, now: number): number {
     if (rank > RANKS.endsLocks) {
       const period = this.#period;
       period.callers = Math.max(period.callers, this.#deps.callers());
       period.timeoutMs = Math.min(period.timeoutMs, expiresAt - startedAt);
       if (now - period.startedAt >= period.timeoutMs / PERIODS_PER_TIMEOUT) this.#endPeriod(now);
     }
-    const laterMs = startedAt - this.#inOrderSince;
-    return laterMs < 0 ? startedAt : this.#inOrderSince - laterMs * ORDER_SCALE;
+    const laterMs = orderAt - this.#inOrderSince;
+    return laterMs < 0 ? orderAt : this.#inOrderSince - laterMs * ORDER_SCALE;
   }
 
   /** Records a call that was rejected, timed out or was aborted. */

@@ -136,7 +136,7 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Resolves to a permit, or to the error of a request that was not sent. */
   wait(request: AdmissionRequest, now: number): Promise<Permit | TikvError> {
     return new Promise((resolve) => {
-      const waiter = new WaitingRequest(this, request, this.#attemptOf(request));
+      const waiter = new WaitingRequest(this, request, this.#attemptOf(request), now);
       const { maxWaitMs, operation: { work } } = request;
       const timer = maxWaitMs === undefined
         ? undefined
@@ -372,9 +372,10 @@ export class Lane implements Outlet<WaitingRequest> {
       if (work !== undefined) work.hasLocks = true;
     }
     // A rerouted read gains its transaction no precedence over new calls, and shows no room for more of them.
-    if (work !== undefined && !isRerouted(work, this)) {
-      if (work.isTransaction && work.progressIn(this) === "none") this.#deps.onTransaction();
-      work.start(this, this.isShedding);
+    if (work !== undefined && isRerouted(work, this)) work.hasReroutedReads = true;
+    else {
+      if (work?.isTransaction === true && work.progressIn(this) === "none") this.#deps.onTransaction();
+      work?.start(this, this.isShedding);
     }
     this.window.onSent(attempt, now);
     return new Permit(this, request, attempt, now);

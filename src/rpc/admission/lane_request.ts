@@ -107,7 +107,7 @@ export class WaitingRequest extends Waiter implements Attempt {
   permit: Permit | undefined;
   readonly #lane: Lane;
 
-  constructor(lane: Lane, request: AdmissionRequest, { flow, timeoutMs, regionId }: Attempt) {
+  constructor(lane: Lane, request: AdmissionRequest, { flow, timeoutMs, regionId }: Attempt, now: number) {
     const { command, operation: { deadline, work }, bytes } = request;
     const { at: expiresAt, startedAt } = earlierDeadline(request.operation);
     super({ rank: queueRankOf(request), startedAt, expiresAt, signal: deadline.token, bytes });
@@ -119,6 +119,9 @@ export class WaitingRequest extends Waiter implements Attempt {
     this.progress = work.progressIn(lane);
     this.timesChosen = work.timesChosen;
     this.roundTrips = work.roundTrips;
+    this.followsReads = work.hasReroutedReads;
+    // The newest call goes first, so the time of its reads and its callback would put it behind every faster one.
+    if (this.followsReads && this.progress === "none") this.orderAt = now;
     this.#lane = lane;
   }
 

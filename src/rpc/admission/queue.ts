@@ -129,7 +129,7 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
     }
     this.#bytes += waiter.bytes;
     waiter.queuedAt = now;
-    waiter.orderAt = this.#deps.fixedCallers?.onWait(waiter, now) ?? waiter.startedAt;
+    waiter.orderAt = this.#deps.fixedCallers?.onWait(waiter, now) ?? waiter.orderAt;
     waiter.queue = this;
     waiter.onTurn = onTurn;
     this.#ranks[waiter.rank]?.add(waiter);

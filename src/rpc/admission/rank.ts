@@ -139,8 +139,8 @@ export class Rank<W extends Waiter> {
 }
 
 /** A write that follows reads in the store's other lane takes the place of its transaction's first read. */
-function countsAsWrite({ writesData, progress, roundTrips }: Waiter): boolean {
-  return writesData && (progress !== "none" || roundTrips <= 1);
+function countsAsWrite({ writesData, progress, followsReads }: Waiter): boolean {
+  return writesData && (progress !== "none" || !followsReads);
 }
 
 function outlasts(waiter: Waiter, other: Waiter): boolean {

@@ -32,7 +32,7 @@ export class ReadRouting {
 
   /** Whether the reads of transactions avoid this lane, and take that of the store's other reads. */
   avoids({ estimator, window, isIdle, other }: WriteLane): boolean {
-    if (estimator.readWeight === 1 || isIdle || other === undefined) return false;
+    if (!estimator.hasFastReads || isIdle || other === undefined) return false;
     const { state, budget } = window;
     // A silence already spares the reads, and their responses keep its limit in place.
     if (state === "open" || state === "silent") return false;

@@ -35,19 +35,21 @@ export class Waiter implements HeapEntry, AbortListener {
   timesChosen = 0;
   /** The round trips that its transaction has begun. */
   roundTrips = 0;
+  /** Whether its transaction has sent rerouted reads. */
+  followsReads = false;
   heapIndex = -1;
   /** Its entry in the heap that is ordered by age. */
   readonly byAge: HeapEntry & { readonly waiter: Waiter } = { heapIndex: -1, waiter: this };
   queuedAt = 0;
   /** The start time by which it is ordered in `byAge`; see `FixedCallers.onWait()`. */
-  orderAt = 0;
+  orderAt: number;
   /** Set only while it waits. */
   queue: { cancel(waiter: Waiter): void } | undefined;
   onTurn: ((error?: TikvError) => void) | undefined;
 
   constructor({ rank, startedAt, expiresAt, signal, bytes }: WaiterOptions) {
     this.rank = rank;
-    this.startedAt = startedAt;
+    this.startedAt = this.orderAt = startedAt;
     this.expiresAt = expiresAt;
     this.signal = signal;
     this.bytes = bytes;

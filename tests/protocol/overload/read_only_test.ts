@@ -7,14 +7,14 @@ import type { Client } from "../../../mod.ts";
 import { Draw } from "../../admission/scene.ts";
 import { addQueue } from "../../helpers/method_queue.ts";
 import { type CallRecord, countOutcomes, goodput, offerLoad } from "../../helpers/offered_load.ts";
-import { startVirtualCluster } from "../../helpers/virtual_cluster.ts";
+import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const SLOW = { timeout: 300_000 };
 const WRITES_PER_SECOND = 100;
 /** The overload begins after a usual load. */
 const [FROM, TO] = [3, 11];
 
-type Call = (client: Client, key: string) => Promise<unknown>;
+type Call = (client: Client, key: string, sleep: VirtualCluster["sleep"]) => Promise<unknown>;
 
 /** The rates are multiples of the store's capacity for writes, before and during the overload. */
 type Stream = readonly [call: Call, before: number, during: number];
@@ -31,22 +31,41 @@ const readManually: Call = async (client, key) => {
   await using txn = await client.begin();
   return await txn.get(key);
 };
+const updateManually: Call = async (client, key) => {
+  await using txn = await client.begin();
+  txn.put(key, await txn.get(key) ?? "value");
+  await txn.commit();
+};
+const updateSlowly: Call = (client, key, sleep) =>
+  client.transaction(async (txn) => {
+    await txn.get(key);
+    await sleep(100);
+    txn.put(key, "value");
+  });
 
-/**
- * Returns the calls that each stream starts during the overload.
- * @param requests the store's capacity for requests of any kind, as a multiple of that for writes
- */
-async function offer(draw: Draw, streams: readonly Stream[], requests = 100): Promise<CallRecord[][]> {
+interface Store {
+  /** Its capacity for requests of any kind, as a multiple of that for writes. */
+  readonly requests?: number;
+  /** The methods that wait in the queue of the writes. */
+  readonly method?: readonly string[];
+}
+
+/** Returns the calls that each stream starts during the overload. */
+async function offer(
+  draw: Draw,
+  streams: readonly Stream[],
+  { requests = 100, method = ["KvPrewrite"] }: Store = {},
+): Promise<CallRecord[][]> {
   await using fixture = await startVirtualCluster({
     stores: 1,
     storeCapacity: { serviceMs: 2_000 / (requests * WRITES_PER_SECOND), concurrency: 2 },
   }, { timeoutMs: draw.log(600, 1_800) });
-  addQueue(fixture, { method: "KvPrewrite", perSecond: WRITES_PER_SECOND });
+  addQueue(fixture, { method, perSecond: WRITES_PER_SECOND });
   return await fixture.clock.run(Promise.all(streams.map(async ([call, before, during], stream) => {
     const records = await offerLoad(
       fixture,
       [[before * WRITES_PER_SECOND, FROM], [during * WRITES_PER_SECOND, TO - FROM]],
-      (index) => call(fixture.client, `${stream}/${index}`),
+      (index) => call(fixture.client, `${stream}/${index}`, fixture.sleep),
     );
     return records.filter(({ startedAt }) => startedAt >= FROM * 1_000);
   })));
@@ -75,33 +94,44 @@ for (let seed = 1; seed <= 12; seed++) {
   });
 }
 
+const RIVALS: Record<string, readonly [Call, Call]> = {
+  "updates and blind writes": [update, write],
+  "manual updates and blind writes": [updateManually, write],
+  "manual and other updates": [updateManually, update],
+  "slow and fast updates": [updateSlowly, update],
+};
+
 for (let seed = 1; seed <= 4; seed++) {
-  test(
-    `updates and blind writes share a store beside read-only transactions (seed ${seed})`,
-    SLOW,
-    async () => {
+  for (const [name, calls] of Object.entries(RIVALS)) {
+    test(`${name} share a store beside read-only transactions (seed ${seed})`, SLOW, async () => {
       const draw = new Draw(seed);
-      const slowUpdate: Call = (client, key) =>
-        client.transaction(async (txn) => {
-          for (let row = 0; row < 4; row++) await txn.get(`${key}/${row}`);
-          txn.put(key, "value");
-        });
+      const rate = draw.log(1.5, 3);
       const [, ...writers] = await offer(draw, [
         [read, 1, 1],
-        [slowUpdate, 0.2, draw.log(1.5, 3)],
-        [write, 0.2, draw.log(1.5, 3)],
+        ...calls.map((call): Stream => [call, 0.2, rate * draw.between(0.8, 1.2)]),
       ]);
       const shares = writers.map(writeGoodput);
       assert.ok(Math.min(...shares) >= 0.15, `${shares}`);
-    },
-  );
+    });
+  }
+
+  // A write quota of TiKV also delays its lock requests.
+  test(`read-only transactions succeed while lock requests queue too (seed ${seed})`, SLOW, async () => {
+    const draw = new Draw(seed);
+    const [reads = []] = await offer(draw, [[read, 1, 1], [lock, 0.15, draw.log(1, 2.5)]], {
+      method: ["KvPrewrite", "KvPessimisticLock"],
+    });
+    assert.ok(shareOf("ok", reads) >= 0.98, JSON.stringify(countOutcomes(reads)));
+  });
 
   test(
     `the reads of rejected updates do not take the store from the writes (seed ${seed})`,
     SLOW,
     async () => {
       const draw = new Draw(seed);
-      const [, writes = []] = await offer(draw, [[read, 0.5, 0.5], [update, 0.3, 10]], draw.log(5, 9));
+      const [, writes = []] = await offer(draw, [[read, 0.5, 0.5], [update, 0.3, 10]], {
+        requests: draw.log(5, 9),
+      });
       assert.ok(writeGoodput(writes) >= 0.8, `goodput is ${writeGoodput(writes)}`);
     },
   );
