@@ -7,12 +7,11 @@ import type { Work } from "../../async/operation/work.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import { KvBatchRollback, KvTxnHeartBeat } from "../commands/descriptors.ts";
+import { KvBatchRollback } from "../commands/descriptors.ts";
 import { firstErrorOf } from "../commands/error_fields.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import { Excess } from "./excess.ts";
-import type { Flow } from "./flow.ts";
 import {
   type AdmissionRequest,
   earlierDeadline,
@@ -24,11 +23,11 @@ import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
 import { isRerouted } from "./read_routing.ts";
+import { RequestBudgets } from "./request_budgets.ts";
 import { mayBeLonger, type ShortCalls } from "./short_calls.ts";
 import type { Attempt } from "./silence.ts";
-import { NEGLIGIBLE, NOISE, WRITE_SHARE } from "./thresholds.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
-import { rankOf, RANKS } from "./waiter.ts";
+import { rankOf } from "./waiter.ts";
 import { Window } from "./window.ts";
 
 export interface LaneDeps extends QueueDeps {
@@ -62,6 +61,7 @@ export class Lane implements Outlet<WaitingRequest> {
   other: Lane | undefined;
   readonly #deps: LaneDeps;
   readonly #transactions = new TransactionProfile();
+  readonly #budgets: RequestBudgets;
   readonly #livelock = new Livelock();
   readonly #excess = new Excess();
   /** The requests that were served outside `client.transaction()`, without cleanup. */
@@ -77,6 +77,7 @@ export class Lane implements Outlet<WaitingRequest> {
     this.estimator = new Estimator(deps.distanceMs, deps.pdLatencyMs);
     this.window = new Window(this.estimator, deps.clock, deps.isProcessBehind);
     this.lateness = new Lateness(this.estimator, this.window, this.#transactions);
+    this.#budgets = new RequestBudgets(this.estimator, this.window, this.#transactions);
     this.queue = new AdmissionQueue<WaitingRequest>(this, deps);
   }
 
@@ -97,18 +98,9 @@ export class Lane implements Outlet<WaitingRequest> {
   /** Returns a permit if the request can be sent now. Otherwise, the caller must `wait()`. */
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
     const { estimator, window, queue } = this;
-    const { command, operation, operation: { existingWork: work }, attemptTimeoutMs, priority } = request;
+    const { command, operation, operation: { existingWork: work } } = request;
     const attempt = this.#attemptOf(request);
-    const rank = rankOf(priority);
-    if (work?.isTransaction === true) {
-      this.#transactions.onRequest(work, command, this.#weightOf(attempt.flow), now);
-    } else if (!command.cost.endsLocks) this.#transactions.countRoundTrip(true);
-    const timeoutMs = this.#transactions.timeoutPerRoundTripMs(operation, rank === RANKS.high);
-    const budgetMs = this.#budgetOf(command, rank, Math.min(timeoutMs, attemptTimeoutMs));
-    if (rank === RANKS.low) window.budget.onLowPriority(now);
-    else if (rank === RANKS.high) window.budget.onHighPriority(window.state === "limited", now);
-    if (!command.cost.endsLocks) window.budget.add(budgetMs, estimator.baseMs, now);
-    else if (command !== KvTxnHeartBeat) window.budget.addCleanup(budgetMs, now);
+    const timeoutMs = this.#budgets.onRequest(request, attempt.flow, now);
     const isNewCall = !command.cost.endsLocks &&
       (work === undefined ? operation.attempts === 0 : !this.#continues(work));
     const deadline = earlierDeadline(operation);
@@ -334,32 +326,6 @@ export class Lane implements Outlet<WaitingRequest> {
     };
   }
 
-  /** A flow's base as a part of the lane's. Latencies far below the budget count as equal. */
-  #weightOf({ base, latencyMs }: Flow): number {
-    const { estimator, window } = this;
-    const negligibleMs = window.budget.ms * NEGLIGIBLE;
-    const weight = (base.ms + negligibleMs) / (estimator.baseMs + negligibleMs);
-    if (window.state !== "limited") return Math.min(1, weight);
-    // Bases that differ by chance would give equal clients different targets, and so very different shares.
-    const latencyWeight = NOISE * (latencyMs + negligibleMs) / (estimator.latencyMs + negligibleMs);
-    return Math.min(1, Math.max(weight, latencyWeight));
-  }
-
-  /** Gives the time that fast reads save to the writes, unless calls of high priority need the store's queue short. */
-  #weighReads(now: number): void {
-    const { budget } = this.window;
-    const transactions = this.#transactions;
-    const roundTrips = transactions.weightedRoundTrips();
-    transactions.readWeight = budget.remembersHighPriority(now) ? 1 : this.estimator.readWeight;
-    if (transactions.weightedRoundTrips() * NOISE < roundTrips) budget.restart();
-  }
-
-  /** The latency that a request allows, given its time for this round trip. */
-  #budgetOf(command: Descriptor<unknown, unknown>, rank: number, ms: number): number {
-    if (rank === RANKS.high) return ms - Math.max(0, ms - this.estimator.baseMs) / 2;
-    return command.isWrite ? ms * WRITE_SHARE : ms;
-  }
-
   /** Whether the work's latest request was in this lane. A transaction can use both lanes of a store. */
   #continues({ lane, isTransaction }: Work): boolean {
     return lane === this || (isTransaction && lane === this.other);
@@ -394,7 +360,7 @@ export class Lane implements Outlet<WaitingRequest> {
       const { pending } = this;
       const hasRejected = queue.hasRejected(now);
       const isShedding = this.isShedding || hasRejected;
-      this.#weighReads(now);
+      this.#budgets.weighReads(now);
       const roundTrips = this.#transactions.weightedRoundTrips();
       const successes = this.#successes + this.#deps.succeededTransactions();
       const isLivelocked = this.#livelock.observe(successes, estimator.latencyMs, now);
