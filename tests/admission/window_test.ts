@@ -43,6 +43,7 @@ function windowWith(inFlight: number): { estimator: Estimator; window: Window; r
     command: RawGet,
     regionId: 1n,
     sequence: 1,
+    count: 1,
     sentAt: 0,
     load: 1,
     otherLoad: 0,
