@@ -182,9 +182,6 @@ export function attempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>)
     maxWaitMs: request.isRetry ? undefined : request.options.firstAttemptTimeoutMs,
   };
   const lane = admission.lane(args.peer.store.address, admissionRequest);
-  if (lane.sampler.tryJoin(admissionRequest, now)) {
-    return send(options, args, { now, body, permit: undefined });
-  }
   const permit = lane.tryAcquire(admissionRequest, now);
   if (permit !== undefined) return sendWithPermit(options, args, { now, body, permit });
   request.sentAt = now;

@@ -109,7 +109,7 @@ test("a distant PD does not hide the queue of the reads", () => {
     const flow = estimator.flow(command);
     const sequence = estimator.onSent(flow, ++now);
     const loads = { load: estimator.inFlight, flowLoad: 1, otherLoad: 0 };
-    return { flow, sequence, count: 1, sentAt: now, ...loads, servedBefore: flow.totalServed, callRate: 0 };
+    return { flow, sequence, sentAt: now, ...loads, servedBefore: flow.totalServed, callRate: 0 };
   };
   const weightAfter = (readMs: number, writeMs: number): number => {
     const [write, read] = [send(KvPrewrite), send(KvGet)];

@@ -55,7 +55,6 @@ test("the floor rises only by a latency that PD and the store share", () => {
       const sample = {
         flow,
         sequence,
-        count: 1,
         sentAt: now,
         load: 1,
         otherLoad: 0,

@@ -43,7 +43,6 @@ function windowWith(inFlight: number): { estimator: Estimator; window: Window; r
     command: RawGet,
     regionId: 1n,
     sequence: 1,
-    count: 1,
     sentAt: 0,
     load: 1,
     otherLoad: 0,

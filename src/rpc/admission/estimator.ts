@@ -132,15 +132,9 @@ export class Estimator {
     return flow.onSent(now);
   }
 
-  /** Counts a request for which the latest one stands. */
-  onJoined({ flow }: Sample): void {
-    this.inFlight++;
-    flow.onJoined();
-  }
-
   /** Ends a request that is not a straggler. */
   onEnded(sample: Sample): void {
-    this.inFlight -= sample.count;
+    this.inFlight--;
     sample.flow.onEnded(sample);
   }
 
@@ -163,7 +157,7 @@ export class Estimator {
   }
 
   /** Measures a request after `onEnded()`. Returns whether that completed an interval. */
-  onServed(sample: Sample, budgetMs: number, now: number, minIntervalMs = 0): boolean {
+  onServed(sample: Sample, budgetMs: number, now: number): boolean {
     const latencyMs = Math.max(now - sample.sentAt, MIN_LATENCY_MS);
     const { flow } = sample;
     flow.onServed(sample, latencyMs, sample.sentAt > this.limitedAt, now);
@@ -173,8 +167,9 @@ export class Estimator {
     if (isLight || latencyMs < flow.lightMs) flow.lightMs = latencyMs;
     this.inFlight -= flow.dropStragglers(flow, latencyMs, now) +
       (flow.lockFlow?.dropStragglers(flow, latencyMs, now) ?? 0);
-    const intervalMs = Math.max(this.latencyMs / INTERVALS_PER_ROUND_TRIP, MIN_INTERVAL_MS, minIntervalMs);
-    if (now - this.#startedAt < intervalMs) return false;
+    if (now - this.#startedAt < Math.max(this.latencyMs / INTERVALS_PER_ROUND_TRIP, MIN_INTERVAL_MS)) {
+      return false;
+    }
     this.intervalMs = now - this.#startedAt;
     this.#startedAt = now;
     this.arrivals.onInterval(sample.callRate, now);
@@ -279,7 +274,7 @@ export class Estimator {
     let responses = 0;
     for (const flow of this.#flows) {
       if (flow === undefined) continue;
-      responses += flow.responses * Math.min(1, flow.latencyMs / this.latencyMs);
+      responses += flow.served * Math.min(1, flow.latencyMs / this.latencyMs);
       flow.startInterval();
     }
     this.#rates.shift();

@@ -21,8 +21,6 @@ export class Flow implements Measurement {
   /** The most requests in flight, and the number served, in the current interval. */
   peak = 0;
   served = 0;
-  /** Like `served`, but it includes the requests that were not measured. */
-  responses = 0;
   /** How much it counts in the lane's estimates; see `weigh()`. */
   #weight = 0;
   /** The means of the requests served in the latest interval that had any. `load` is 0 while the flow is idle. */
@@ -91,24 +89,19 @@ export class Flow implements Measurement {
     return ++this.#sequence;
   }
 
-  /** Counts a request that shares the sequence number of the latest one. */
-  onJoined(): void {
-    this.peak = Math.max(this.peak, ++this.inFlight);
-  }
-
   isStraggler({ sequence }: Sample): boolean {
     return sequence <= this.#lastStraggler;
   }
 
   /** Ends a request that is not a straggler. */
-  onEnded({ sequence, count }: Sample): void {
-    this.inFlight -= count;
-    if (sequence <= this.#cohort.sequence) this.#cohort.count -= count;
+  onEnded({ sequence }: Sample): void {
+    this.inFlight--;
+    if (sequence <= this.#cohort.sequence) this.#cohort.count--;
   }
 
   /** Measures a request after `onEnded()`. */
   onServed(sample: Sample, latencyMs: number, wasLimited: boolean, now: number): void {
-    const { sentAt, load, servedBefore, flowLoad, count } = sample;
+    const { sentAt, load, servedBefore, flowLoad } = sample;
     const pauseMs = now - Math.max(sentAt, this.servedAt);
     if (pauseMs > this.pauseMs || sentAt > this.#pauseEndedAt) {
       this.pauseMs = pauseMs;
@@ -117,20 +110,18 @@ export class Flow implements Measurement {
     this.#measureJitter(sample, latencyMs);
     this.servedAt = now;
     this.served++;
-    this.responses += count;
     this.#latencySumMs += latencyMs;
     // A request that has overtaken others did not wait for them, and would overstate the rate of a growing queue.
     // If no queue can be growing, the others are slow for their own reasons, and the window needs room for them.
     const allowance = wasLimited || latencyMs < 2 * this.base.ms ? SLOW_ALLOWANCE : 1;
-    const servedShare = (this.totalServed + 1 - servedBefore) / flowLoad;
-    this.totalServed += count;
+    const servedShare = (++this.totalServed - servedBefore) / flowLoad;
     this.provenLoad = load * Math.min(1, servedShare);
     this.provenRate = flowLoad * Math.min(1, servedShare) / latencyMs;
     this.lastLoad = load * Math.min(1, servedShare * allowance);
     this.#loadSum += this.lastLoad;
     this.#ownLoadSum += this.lastLoad * (flowLoad / load);
     this.#sentAtSum += sentAt;
-    const gain = this.totalServed === 1 ? 1 : Math.min(1 / 2, TYPICAL_GAIN * count / this.inFlight);
+    const gain = this.totalServed === 1 ? 1 : Math.min(1 / 2, TYPICAL_GAIN / this.inFlight);
     this.#typicalLogMs += (Math.log(latencyMs) - this.#typicalLogMs) * gain;
   }
 
@@ -140,7 +131,7 @@ export class Flow implements Measurement {
    */
   onUnmeasured(sample: Sample, now: number): void {
     if (this.latencyMs === 0 || this.isStraggler(sample)) return;
-    this.totalServed += sample.count * Math.min(1, (now - sample.sentAt) / this.latencyMs);
+    this.totalServed += Math.min(1, (now - sample.sentAt) / this.latencyMs);
   }
 
   /** What has explained its latency so far may have hidden a queue, and must not hide the next. */
@@ -192,7 +183,6 @@ export class Flow implements Measurement {
 
   startInterval(): void {
     this.served =
-      this.responses =
       this.#latencySumMs =
       this.#loadSum =
       this.#ownLoadSum =
@@ -216,8 +206,6 @@ export class Flow implements Measurement {
 export interface Sample {
   readonly flow: Flow;
   readonly sequence: number;
-  /** The requests for which it stands, including itself; see `Sampler`. */
-  readonly count: number;
   readonly sentAt: number;
   /** The requests in flight in all flows when it was sent, including itself. */
   readonly load: number;

@@ -24,7 +24,6 @@ import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
 import { isRerouted } from "./read_routing.ts";
 import { RequestBudgets } from "./request_budgets.ts";
-import { Sampler } from "./sampler.ts";
 import { mayBeLonger, type ShortCalls } from "./short_calls.ts";
 import type { Attempt } from "./silence.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
@@ -57,7 +56,6 @@ export class Lane implements Outlet<WaitingRequest> {
   readonly estimator: Estimator;
   readonly window: Window;
   readonly lateness: Lateness;
-  readonly sampler: Sampler;
   readonly queue: AdmissionQueue<WaitingRequest>;
   /** The other lane of the same store. */
   other: Lane | undefined;
@@ -80,7 +78,6 @@ export class Lane implements Outlet<WaitingRequest> {
     this.window = new Window(this.estimator, deps.clock, deps.isProcessBehind);
     this.lateness = new Lateness(this.estimator, this.window, this.#transactions);
     this.#budgets = new RequestBudgets(this.estimator, this.window, this.#transactions);
-    this.sampler = new Sampler(this.estimator, this.window);
     this.queue = new AdmissionQueue<WaitingRequest>(this, deps);
   }
 
@@ -102,7 +99,6 @@ export class Lane implements Outlet<WaitingRequest> {
   tryAcquire(request: AdmissionRequest, now: number): Permit | undefined {
     const { estimator, window, queue } = this;
     const { command, operation, operation: { existingWork: work } } = request;
-    this.sampler.closeGroup();
     const attempt = this.#attemptOf(request);
     const timeoutMs = this.#budgets.onRequest(request, attempt.flow, now);
     const isNewCall = !command.cost.endsLocks &&
@@ -126,10 +122,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.lateness.attemptAt(request, attempt.flow, deadline.at) <= now;
     const maySend = hasRoom || (work?.reservations ?? 0) > 0 ||
       (window.state === "silent" && window.sendsAhead(attempt, !queue.outranks(queueRankOf(request)), now));
-    if (!maySend) return undefined;
-    const permit = this.#admit(request, attempt, now);
-    if (hasRoom) this.sampler.onAdmitted(permit, request);
-    return permit;
+    return maySend ? this.#admit(request, attempt, now) : undefined;
   }
 
   /** Resolves to a permit, or to the error of a request that was not sent. */
@@ -157,7 +150,6 @@ export class Lane implements Outlet<WaitingRequest> {
   }
 
   settle(permit: Permit, isError: boolean, outcome: unknown, now: number = this.#deps.clock.now()): void {
-    this.sampler.closeGroup();
     if (canWaitForLock(permit.command)) this.#lockRequests--;
     if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
     if (now >= permit.expiresAt && permit.work !== undefined && !permit.command.cost.endsLocks) {
@@ -363,7 +355,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.#excess.onShortSuccess();
     }
     if (permit.flow.isStraggler(permit)) return;
-    if (estimator.onServed(permit, window.budget.ms, now, this.sampler.minIntervalMs)) {
+    if (estimator.onServed(permit, window.budget.ms, now)) {
       const demand = queue.demand(now) + this.#deps.demandBefore(this, now);
       const { pending } = this;
       const hasRejected = queue.hasRejected(now);

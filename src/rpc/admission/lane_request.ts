@@ -51,7 +51,6 @@ export class Permit implements Sample, Attempt {
   readonly sentAt: number;
   /** When its call times out. */
   readonly expiresAt: number;
-  count = 1;
   /** Whether the channel has the request, and will call `settle()`. */
   isInChannel = false;
   #isSettled = false;
