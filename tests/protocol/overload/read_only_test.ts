@@ -48,18 +48,20 @@ interface Store {
   readonly requests?: number;
   /** The methods that wait in the queue of the writes. */
   readonly method?: readonly string[];
+  /** That of its clients. By default, it is drawn. */
+  readonly timeoutMs?: number;
 }
 
 /** Returns the calls that each stream starts during the overload. */
 async function offer(
   draw: Draw,
   streams: readonly Stream[],
-  { requests = 100, method = ["KvPrewrite"] }: Store = {},
+  { requests = 100, method = ["KvPrewrite"], timeoutMs = draw.log(600, 1_800) }: Store = {},
 ): Promise<CallRecord[][]> {
   await using fixture = await startVirtualCluster({
     stores: 1,
     storeCapacity: { serviceMs: 2_000 / (requests * WRITES_PER_SECOND), concurrency: 2 },
-  }, { timeoutMs: draw.log(600, 1_800) });
+  }, { timeoutMs });
   addQueue(fixture, { method, perSecond: WRITES_PER_SECOND });
   return await fixture.clock.run(Promise.all(streams.map(async ([call, before, during], stream) => {
     const records = await offerLoad(
@@ -146,4 +148,21 @@ test("if every transaction writes, most of the excess does not run its callback"
     });
   const [writes = []] = await offer(new Draw(1), [[counted, 0, 8]]);
   assert.ok(callbacks < writes.length / 2, `${callbacks} callbacks for ${writes.length} calls`);
+});
+
+test("the excess stops running its callback once no transaction only reads", SLOW, async () => {
+  const called = new Set<string>();
+  const counted: Call = (client, key) =>
+    client.transaction(async (txn) => {
+      called.add(key);
+      txn.put(key, await txn.get(key) ?? "value");
+    });
+  // Eight budgets end in the first half of the overload.
+  const [writes = []] = await offer(new Draw(1), [[counted, 0.3, 8], [read, 1, 0]], { timeoutMs: 500 });
+  const calledShare = (from: number, to: number): number => {
+    const calls = writes.filter(({ startedAt }) => startedAt >= from * 1_000 && startedAt < to * 1_000);
+    return calls.filter(({ index }) => called.has(`0/${index}`)).length / calls.length;
+  };
+  const [early, late] = [calledShare(FROM + 1, FROM + 2), calledShare(TO - 3, TO)];
+  assert.ok(early > 2 / 3 && late < 1 / 3, `${early} at first, and ${late} at the end`);
 });
