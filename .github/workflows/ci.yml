@@ -18,10 +18,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
-          node-version: 22
+          node-version: 26
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - run: bash .ci/run
         env:
@@ -41,8 +41,8 @@ jobs:
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
           node-version: 20
-      - run: npx --yes deno@2.9.6 task demo
-      - run: npx --yes deno@2.9.6 task test
+      - run: npx --yes deno@2.9.10 task demo
+      - run: npx --yes deno@2.9.10 task test
   tikv:
     # The latest LTS release of TiKV and PD.
     runs-on: ubuntu-24.04
@@ -54,6 +54,6 @@ jobs:
       - uses: ./.github/actions/setup-tiup
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
-      - run: npx --yes deno@2.9.6 task cluster test --version v8.5.7
+      - run: npx --yes deno@2.9.10 task cluster test --version v8.5.7

@@ -24,7 +24,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup-tiup
-      - run: npx --yes deno@2.9.6 task cluster smoke --api-version ${{ matrix.api-version }} --mode ${{ matrix.mode }}
+      - run: npx --yes deno@2.9.10 task cluster smoke --api-version ${{ matrix.api-version }} --mode ${{ matrix.mode }}
   tikv:
     # The long version of what pull requests run on the LTS release, on the nightly build.
     runs-on: ubuntu-24.04
@@ -36,10 +36,10 @@ jobs:
       - uses: ./.github/actions/setup-tiup
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
-      - run: npx --yes deno@2.9.6 task cluster test --long
-      - run: npx --yes deno@2.9.6 task cluster upgrade --from v8.5.7
+      - run: npx --yes deno@2.9.10 task cluster test --long
+      - run: npx --yes deno@2.9.10 task cluster upgrade --from v8.5.7
   gate:
     # The gate without sharding between the runtimes.
     runs-on: ubuntu-24.04
@@ -50,10 +50,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
-          node-version: 22
+          node-version: 26
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - run: bash .ci/run
         env:
@@ -69,8 +69,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
-          node-version: 22
+          node-version: 26
       - name: Simulate
         run: |
-          npx --yes deno@2.9.6 task simulate --seed 301 --seeds 1701
-          npx --yes deno@2.9.6 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2
+          npx --yes deno@2.9.10 task simulate --seed 301 --seeds 1701
+          npx --yes deno@2.9.10 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2

@@ -17,20 +17,20 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
-          node-version: 22
+          node-version: 26
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - name: Check that the manifests and the README are those of this release
-        run: npx --yes deno@2.9.6 task release --check "${GITHUB_REF_NAME#v}"
+        run: npx --yes deno@2.9.10 task release --check "${GITHUB_REF_NAME#v}"
       - run: bash .ci/run
         env:
           TIKV_REQUIRE: go,cc,git,nginx,rclone,elle
       - name: Build the npm tarball
-        run: npx --yes deno@2.9.6 task pack --out package --repository "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+        run: npx --yes deno@2.9.10 task pack --out package --repository "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - name: Publish to JSR
-        run: npx --yes deno@2.9.6 publish
+        run: npx --yes deno@2.9.10 publish
       - name: Create the GitHub release
         run: |
           gh release view "$GITHUB_REF_NAME" ||

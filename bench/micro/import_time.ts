@@ -16,7 +16,7 @@ import { runtimeBinary, VERSIONS } from "../../tools/runtimes.ts";
 import { aligned, median } from "../harness/table.ts";
 import { startMongodbStub } from "./mongodb_stub.ts";
 
-const MONGODB_VERSION = "7.10.0";
+const MONGODB_VERSION = "8.0.0";
 
 /** By package, a transaction on the server at `url` with the imported module `library`. */
 const TRANSACTIONS = {

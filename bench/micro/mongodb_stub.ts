@@ -29,7 +29,7 @@ export async function startMongodbStub(bson: Bson): Promise<MongodbStub> {
     let received = Buffer.alloc(0);
     // The measured program exits without closing its connections.
     socket.on("error", () => {});
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       received = Buffer.concat([received, chunk]);
       while (received.length >= HEADER_BYTES && received.length >= received.readInt32LE(0)) {
         const length = received.readInt32LE(0);

@@ -2,7 +2,7 @@
 // A gRPC server that returns one value for every raw `get`, unary or batched. It prints its port.
 
 import { Buffer } from "node:buffer";
-import { createServer } from "node:http2";
+import { createServer, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { RawGetResponseSchema } from "../../gen/kvrpcpb_pb.ts";
@@ -21,7 +21,7 @@ function batchResponse(request: Uint8Array): Uint8Array {
   );
 }
 
-const server = createServer().on("stream", (stream, headers) => {
+const server = createServer().on("stream", (stream: ServerHttp2Stream, headers) => {
   const isBatch = headers[":path"]?.endsWith("/BatchCommands");
   let received = Buffer.alloc(0);
   stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });

@@ -23,15 +23,15 @@ import { serveKv } from "../../src/kv_connect/mod.ts";
 import { CACHE_DIR, installPackages } from "../../tools/runtimes.ts";
 
 const PACKAGES = {
-  "@keyv/redis": "5.1.6",
+  "@keyv/redis": "6.3.0",
   "abstract-level": "3.1.1",
   "classic-level": "3.0.0",
-  "connect-redis": "9.0.0",
-  "express-session": "1.18.2",
-  "ioredis": "5.8.2",
-  "keyv": "5.6.0",
-  "rate-limiter-flexible": "11.6.2",
-  "redis": "5.8.3",
+  "connect-redis": "11.0.0",
+  "express-session": "1.19.0",
+  "ioredis": "6.2.0",
+  "keyv": "6.3.0",
+  "rate-limiter-flexible": "11.10.0",
+  "redis": "6.4.0",
   "unstorage": "1.17.6",
 };
 const { values } = parseArgs({

@@ -70,7 +70,7 @@ export interface SourceEntry {
 /** Reads a Deno KV SQLite file in key order. */
 async function* readSqliteEntries(path: string): AsyncGenerator<SourceEntry, void, undefined> {
   const { DatabaseSync } = await import("node:sqlite").catch(() => {
-    throw new InputError("this runtime cannot read SQLite files: use Deno, or Node 22.13 and later");
+    throw new InputError("this runtime cannot read SQLite files: use Deno or Node");
   });
   let rows: Iterable<Record<string, unknown>>;
   try {

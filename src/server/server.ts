@@ -2,7 +2,7 @@
 // A gRPC server on node:http2, for clients in other processes and languages.
 
 import http2 from "node:http2";
-import type { Http2Server, ServerOptions } from "node:http2";
+import type { Http2Server, ServerHttp2Stream, ServerOptions } from "node:http2";
 import net from "node:net";
 import type { AddressInfo, Server, Socket } from "node:net";
 import tls from "node:tls";
@@ -77,7 +77,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
     maxMessageBytes: options.maxMessageBytes ?? 256 * 1024 * 1024,
     serveHttp: options.allowHttp1 === true ? serveHttpStream : undefined,
   };
-  server.on("stream", (stream, headers) => serveStream(config, stream, headers));
+  server.on("stream", (stream, headers) => serveStream(config, stream as ServerHttp2Stream, headers));
   const disconnectAll = (): void => {
     for (const socket of [...sockets]) socket.destroy();
   };

@@ -20,7 +20,7 @@ test("a Go module is unavailable if the proxy refuses it or is unreachable, but 
 
 test("a compile error fails the build of a Go program", async () => {
   await using path = await temporaryFiles();
-  await writeFile(path("go.mod"), "module control\n\ngo 1.25\n");
+  await writeFile(path("go.mod"), "module control\n\ngo 1.27\n");
   await writeFile(path("main.go"), "package main\nfunc main() { typo() }\n");
   await assert.rejects(goProgram(path("")), /undefined: typo/);
 });

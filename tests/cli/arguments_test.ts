@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Arguments, parseArguments, UsageError } from "../../cli/args/arguments.ts";
 import { formatBytes, parseBytes, type TextEncoding } from "../../cli/formats/encoding.ts";
 import { parseCommandLine } from "../../cli/args/parse.ts";
@@ -62,12 +62,12 @@ test("parseCommandLine() rejects missing or extra arguments and unsupported opti
   assert.deepEqual(parseCommandLine(["get", "a", "--limit", "5"]).ignored, ["limit"]);
 });
 
-test("formatBytes() and parseBytes() round-trip arbitrary keys in every encoding", () => {
+test("formatBytes() and parseBytes() round-trip arbitrary keys in every encoding", async () => {
   const bytes = fc.uint8Array({ maxLength: 12 });
   const text = fc.string({ unit: fc.constantFrom("\\", "x", "0", "a", "é", "\0", "\n", "👩‍🔧") });
   const key = fc.oneof(bytes, text.map((input) => new TextEncoder().encode(input)));
   for (const encoding of ["typed", "escaped", "hex"] as const satisfies readonly TextEncoding[]) {
-    fc.assert(
+    await fc.assert(
       fc.property(
         key,
         (input) => assert.deepEqual(parseBytes(formatBytes(input, encoding), encoding), input),

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { createCsvParser, type CsvDialect } from "../../cli/formats/csv.ts";
 import { decodeText, InputError, type InputSource } from "../../cli/formats/input.ts";
 import { createJsonParser, findJsonError } from "../../cli/formats/json.ts";
@@ -178,7 +178,7 @@ test("the JSON parser reports the line, column and cause of a syntax error", asy
   }
 });
 
-test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
+test("findJsonError() finds an error exactly when JSON.parse() throws", async () => {
   const corruptInputs = fc.tuple(
     fc.json(),
     fc.nat(),
@@ -189,7 +189,7 @@ test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
       const from = index % (text.length + 1);
       return text.slice(0, from) + replacement + text.slice(from + count);
     });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.json(), corruptInputs), (text) => {
       let isJson = true;
       try {

@@ -62,12 +62,12 @@ async function assertCounts(entry: string): Promise<void> {
 
 test("a SvelteKit route on Workers serves later requests although its module is loaded during the first request", async () => {
   const folder = await createApp("sveltekit", {
-    "@sveltejs/kit": "3.5.3",
+    "@sveltejs/kit": "3.7.1",
     "@sveltejs/adapter-cloudflare": "8.0.4",
-    "@sveltejs/vite-plugin-svelte": "7.4.0",
-    "svelte": "5.63.0",
+    "@sveltejs/vite-plugin-svelte": "7.5.0",
+    "svelte": "5.66.0",
     "vite": "8.4.6",
-    "wrangler": "4.173.1",
+    "wrangler": "4.178.0",
   }, {
     "package.json": '{ "type": "module" }',
     "wrangler.json": JSON.stringify({
@@ -109,7 +109,7 @@ test("a SvelteKit route on Workers serves later requests although its module is 
 });
 
 test("a Hono route on Workers that imports the package on first use serves every request", async () => {
-  const folder = await createApp("hono", { hono: "5.0.5" }, {
+  const folder = await createApp("hono", { hono: "5.0.9" }, {
     "src/worker.js": `
       import { Hono } from "hono";
       export default new Hono().put("/count", async (c) => {

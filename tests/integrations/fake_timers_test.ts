@@ -18,7 +18,7 @@ const RUNNERS = [
   },
   {
     name: "vitest",
-    version: "4.1.12",
+    version: "5.1.2",
     timers: "vi",
     args: ["node_modules/vitest/vitest.mjs", "run", "--globals", "--reporter=json"],
   },

@@ -43,13 +43,13 @@ async function renderInBrowser(url: string, folder: string): Promise<string | un
 
 test("the guest book lists posted entries, newest first and escaped", async () => {
   const folder = join(CACHE_DIR, "interfaces", "hono");
-  await installPackages(folder, { "hono": "4.10.7" });
+  await installPackages(folder, { "hono": "5.0.9" });
   const page = await readFile(join(ROOT, "docs", "recipes", "guest-book.md"), "utf8");
   const program = /^```ts ignore\n([^]*?)^```/m.exec(page)?.[1] ?? "";
   await writeFile(join(folder, "guest-book.ts"), program);
   const { imports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
   const packageImports = { "@tikv/client": `${ROOT}/mod.ts`, "@tikv/client/kv": `${ROOT}/src/kv/mod.ts` };
-  const hono = { "hono": "npm:hono@4.10.7", "hono/html": "npm:hono@4.10.7/html" };
+  const hono = { "hono": "npm:hono@5.0.9", "hono/html": "npm:hono@5.0.9/html" };
   const config = { nodeModulesDir: "none", lock: false, imports: { ...imports, ...packageImports, ...hono } };
   await writeFile(join(folder, "deno.json"), JSON.stringify(config));
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });

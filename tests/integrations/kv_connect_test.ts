@@ -33,7 +33,7 @@ function start(binary: string, args: readonly string[]): ChildProcess {
 for (const runtime of ["deno", "bun", "node"] as const) {
   test(`Deno.openKv() and @deno/kv work with a server in ${runtime}`, async () => {
     const folder = join(CACHE_DIR, "interfaces", "deno-kv");
-    await installPackages(folder, { "@deno/kv": "0.14.0" });
+    await installPackages(folder, { "@deno/kv": "0.14.2" });
     const server = start(await runtimeBinary(runtime), [
       ...SCRIPT_ARGUMENTS[runtime],
       join(HERE, "kv_server.ts"),

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { CACHE_DIR } from "../../tools/runtimes.ts";
 
 const ROOT = resolve(import.meta.dirname ?? ".", "../..");
-const LIBRARIES = { zod: "npm:zod@4.6.7", valibot: "npm:valibot@1.5.0", arktype: "npm:arktype@2.2.10" };
+const LIBRARIES = { zod: "npm:zod@4.7.3", valibot: "npm:valibot@1.6.0", arktype: "npm:arktype@3.0.11" };
 
 test("schema codecs type-check and run with Zod, Valibot and ArkType", async () => {
   const folder = join(CACHE_DIR, "interfaces", "schemas");

@@ -11,12 +11,12 @@ const PACKAGES = {
   "abstract-level": "3.1.1",
   "express": "5",
   "express-session": "1.19.0",
-  "keyv": "6.1.0",
-  "rate-limiter-flexible": "11.6.2",
+  "keyv": "6.3.0",
+  "rate-limiter-flexible": "11.10.0",
   "unstorage": "1.17.6",
   "@types/express": "5",
   "@types/express-session": "1",
-  "@types/node": "24",
+  "@types/node": "26",
 };
 
 test("the examples of the adapter guide type-check against the third-party packages", async () => {

@@ -18,13 +18,13 @@ const PROGRAMS: string = join(import.meta.dirname ?? ".", "consumer");
 const MANIFEST: string = join(import.meta.dirname ?? ".", "..", "..", "deno.json");
 
 const TOOLS = {
-  "@arethetypeswrong/cli": "0.18.5",
-  "@types/node": "24.10.1",
-  "@yarnpkg/cli-dist": "4.18.1",
+  "@arethetypeswrong/cli": "0.18.6",
+  "@types/node": "26.6.13",
+  "@yarnpkg/cli-dist": "4.19.0",
   "npm": "12.2.3",
-  "pnpm": "12.29.0",
+  "pnpm": "12.31.0",
   "publint": "0.3.25",
-  "typescript": "7.0.2",
+  "typescript": "7.1.2",
 } as const;
 
 /** The tools' entry scripts. */

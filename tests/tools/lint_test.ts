@@ -59,10 +59,10 @@ const STYLE_CASES: readonly Case[] = [
     valid: SPDX + "class A {}",
   },
   {
-    rule: "style/no-using",
-    file: "src/raw/raw.ts",
-    invalid: SPDX + "async function f() { await using a = g(); }",
-    valid: SPDX + "async function f() { const a = g(); }",
+    rule: "style/await-property",
+    file: "tests/unit/raw/raw_test.ts",
+    invalid: SPDX + "fc.assert(property);",
+    valid: SPDX + "await fc.assert(property); assert(isTrue);",
   },
   {
     rule: "style/no-runtime",

@@ -3,7 +3,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 import { COMPILER_OPTIONS } from "./changes.ts";
 
 /** The evidence for accepting a reported change. */

@@ -7,7 +7,7 @@
 // expected to have a `default` case.
 
 import { join } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 
 /** Whether the user's program receives a value (output) or passes it (input). */
 type Variance = "output" | "input";

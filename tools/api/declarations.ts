@@ -2,7 +2,7 @@
 // Builds the API report: one declaration file per entry point, without comments.
 
 import { basename, join, relative } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 
 /** File contents by path relative to the report folder. */
 export type Report = ReadonlyMap<string, string>;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task demo [--runtime deno|bun|node|node22] [-- PATH]`: runs the demo in a runtime, installing the
+// `deno task demo [--runtime deno|bun|node|oldestNode] [-- PATH]`: runs the demo in a runtime, installing the
 // runtime if needed.
 
 import { join } from "node:path";
@@ -14,10 +14,12 @@ let runtime: RuntimeName = "deno";
 const at = args.findIndex((argument) => argument === "--runtime" || argument.startsWith("--runtime="));
 if (at >= 0) {
   const inline = args[at]?.split("=")[1];
-  const name = inline ?? args[at + 1] ?? "";
+  const given = inline ?? args[at + 1] ?? "";
+  // The former name of the oldest supported Node.
+  const name = given === "node22" ? "oldestNode" : given;
   args.splice(at, inline === undefined ? 2 : 1);
   if (!isRuntime(name)) {
-    console.error(`Cannot run the demo: "${name}" is not a runtime, want deno, bun, node or node22`);
+    console.error(`Cannot run the demo: "${name}" is not a runtime, want deno, bun, node or oldestNode`);
     Deno.exit(2);
   }
   runtime = name;

@@ -19,7 +19,7 @@ import { CACHE_DIR, ROOT } from "../runtimes.ts";
 const OUT = join(CACHE_DIR, "examples");
 
 /** Packages that examples import but the client does not depend on, at the versions that the tests use. */
-const EXAMPLE_IMPORTS = { "@opentelemetry/api": "npm:@opentelemetry/api@1.10.0", "zod": "npm:zod@4.6.7" };
+const EXAMPLE_IMPORTS = { "@opentelemetry/api": "npm:@opentelemetry/api@1.10.0", "zod": "npm:zod@4.7.3" };
 
 async function listFiles(folder: string, suffix: string): Promise<string[]> {
   const entries = await readdir(join(ROOT, folder), { withFileTypes: true, recursive: true });

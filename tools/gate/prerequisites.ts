@@ -7,7 +7,7 @@ import type { Prerequisite } from "./step.ts";
 
 export const GO: Prerequisite = {
   name: "go",
-  remedy: "install Go 1.26 or later",
+  remedy: "install Go 1.27 or later",
   isPresent: () => prints(["go", "version"], /^go version/),
 };
 

@@ -16,7 +16,7 @@ type Traits = Omit<Step, "name" | "run" | "files">;
 type SuiteTraits = Traits & Pick<Suite, "files" | "env">;
 
 const INSTALLED = "install runtimes";
-const INSTALLED_OLD = "install Node 22";
+const INSTALLED_OLD = "install the oldest Node";
 const BUILT = "build Go programs";
 const WITH_GO: Traits = { prerequisites: [GO], needs: [INSTALLED, BUILT] };
 
@@ -87,7 +87,7 @@ function install(name: string, runtimes: readonly RuntimeName[]): Step {
 }
 
 function demo(runtime: RuntimeName): Step {
-  const needs = [runtime === "node22" ? INSTALLED_OLD : INSTALLED];
+  const needs = [runtime === "oldestNode" ? INSTALLED_OLD : INSTALLED];
   return command(`demo (${runtime})`, [...SCRIPT_ARGUMENTS[runtime], "tools/demo/demo.ts", "src/rpc"], {
     runtime,
     needs,
@@ -195,7 +195,7 @@ export const QUICK_STEPS: readonly Step[] = [...CHECKS, ...QUICK_TESTS];
 /** The full gate. */
 export const ALL_STEPS: readonly Step[] = [
   ...CHECKS,
-  install(INSTALLED_OLD, ["node22", "oldestNode"]),
+  install(INSTALLED_OLD, ["oldestNode"]),
   buildGo(),
   ...QUICK_TESTS,
   suite("chaos", "deno", { files: testFiles("chaos/data_dir_test.ts"), load: MIXED }),
@@ -259,6 +259,6 @@ export const ALL_STEPS: readonly Step[] = [
   ...once("Elle", { files: LIST_APPEND, ...WITH_GO, prerequisites: [GO, CC, ELLE] }),
   suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),
   command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"]),
-  demo("node22"),
+  demo("oldestNode"),
   parity(),
 ];

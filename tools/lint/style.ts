@@ -99,14 +99,14 @@ const plugin: Deno.lint.Plugin = {
         TSExportAssignment: report("`export =`"),
       };
     }),
-    "no-using": rule((context, file) => ({
-      VariableDeclaration(node): void {
-        if (isSource(file) && (node.kind === "using" || node.kind === "await using")) {
-          context.report({
-            node,
-            message: "Node 22 cannot parse `using`: implement the symbols, use try/finally",
-          });
-        }
+    "await-property": rule((context) => ({
+      'ExpressionStatement > CallExpression[callee.object.name="fc"][callee.property.name="assert"]'(
+        node: Deno.lint.Node,
+      ): void {
+        context.report({
+          node,
+          message: "Await `fc.assert()`, or the test ends before the property is checked",
+        });
       },
     })),
     "no-runtime": rule((context, file) => {

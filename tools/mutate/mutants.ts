@@ -2,7 +2,7 @@
 // Generates mutants: single textual replacements in a source file.
 
 import { dirname, join } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 
 export interface Mutant {
   readonly file: string;

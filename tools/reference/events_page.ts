@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Renders the event reference from the `ClientEvent` union and its JSDoc.
 
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 import { isHidden } from "./option_types.ts";
 import { descriptionOf } from "./options_page.ts";
 

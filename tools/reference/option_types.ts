@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Finds the option types that are reachable from the package's entry points.
 
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 
 export type OptionType = ts.InterfaceDeclaration | ts.TypeAliasDeclaration;
 

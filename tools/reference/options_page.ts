@@ -2,7 +2,7 @@
 // Renders the options reference from the JSDoc of the option types.
 
 import { basename, dirname } from "node:path";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 import { anchorOf } from "../docs/links.ts";
 import { basesOf, isHidden, type OptionType, optionTypes } from "./option_types.ts";
 

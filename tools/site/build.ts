@@ -17,10 +17,11 @@ const API = join(TOOLS, "api");
 const PACKAGES = {
   "vite": "5.4.21",
   "vitepress": "1.6.4",
-  "vue": "3.5.48",
+  "vue": "3.5.49",
   "typedoc": "0.28.20",
   "typedoc-plugin-missing-exports": "4.1.4",
-  "typescript": "5.9.3",
+  // TypeDoc does not support TypeScript 7, and VitePress needs Vite 5.
+  "typescript": "6.0.3",
 };
 
 async function run(cwd: string, [script, ...rest]: readonly [string, ...string[]]): Promise<void> {

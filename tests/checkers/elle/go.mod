@@ -1,6 +1,6 @@
 module tikv-client-elle
 
-go 1.24.1
+go 1.27
 
 require github.com/pingcap/tipocket v1.0.0
 

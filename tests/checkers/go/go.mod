@@ -1,5 +1,5 @@
 module tikv-client-checkers
 
-go 1.24.1
+go 1.27
 
 require github.com/anishathalye/porcupine v1.3.1

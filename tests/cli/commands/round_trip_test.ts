@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { commitWrites } from "../../../cli/transfer/txn_write.ts";
 import { connect, type Entry } from "../../../mod.ts";
 import { compareBytes } from "../../../src/bytes/compare.ts";
@@ -54,7 +54,7 @@ test("load restores every raw dump, with its TTLs", LONG_TIMEOUT, async () => {
   const connectArgs = ["--pd", cluster.pdAddresses.join(), "--api-version", "2"];
   const { raw } = client;
   await fc.assert(
-    fc.asyncProperty(ENTRIES, async (entries) => {
+    fc.property(ENTRIES, async (entries) => {
       const assertRestores = async (text: string, options: readonly string[]): Promise<void> => {
         await writeFile(file("dump"), text);
         await raw.deleteRange({});
@@ -80,7 +80,7 @@ test("load restores every raw dump, with its TTLs", LONG_TIMEOUT, async () => {
 test("import and load restore every export and transactional dump", LONG_TIMEOUT, async () => {
   await using file = await temporaryFiles();
   await fc.assert(
-    fc.asyncProperty(ENTRIES, async (entries) => {
+    fc.property(ENTRIES, async (entries) => {
       await using cluster = await Playground.start({ apiVersion: 2, stores: 1, ports: {} });
       await using client = await connect(cluster, { timeoutMs: 120_000 });
       const connectArgs = ["--pd", cluster.pdAddresses.join(), "--api-version", "2", "--txn"];

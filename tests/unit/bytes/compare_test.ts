@@ -17,8 +17,8 @@ test("[TXN-156] compareBytes() compares unsigned bytes lexicographically, and a 
   }
 });
 
-test("compareBytes() matches the order of Latin-1 strings", () => {
-  fc.assert(fc.property(keys(), keys(), (left, right) => {
+test("compareBytes() matches the order of Latin-1 strings", async () => {
+  await fc.assert(fc.property(keys(), keys(), (left, right) => {
     const [l, r] = [String.fromCharCode(...left), String.fromCharCode(...right)];
     assert.equal(Math.sign(compareBytes(left, right)), l < r ? -1 : l > r ? 1 : 0);
   }));
@@ -34,8 +34,8 @@ test("equalBytes() compares content, not identity", () => {
   assert.equal(equalBytes(b(9, 1, 2, 3).subarray(1), bytes), true);
 });
 
-test("startsWith() returns true if and only if the bytes have the prefix", () => {
-  fc.assert(fc.property(keys(), keys(3), (bytes, prefix) => {
+test("startsWith() returns true if and only if the bytes have the prefix", async () => {
+  await fc.assert(fc.property(keys(), keys(3), (bytes, prefix) => {
     const head = Array.from(bytes.slice(0, prefix.length));
     assert.equal(startsWith(bytes, prefix), head.join() === Array.from(prefix).join());
     assert.equal(startsWith(Uint8Array.of(...prefix, ...bytes), prefix), true);

@@ -23,8 +23,8 @@ test("[RAW-015] crc64() is CRC-64/XZ", () => {
   for (const [bytes, checksum] of GOLDEN) assert.equal(crc64(bytes), checksum);
 });
 
-test("[RAW-015] crc64() with a seed continues a previous checksum", () => {
-  fc.assert(fc.property(keys(), keys(), (key, value) => {
+test("[RAW-015] crc64() with a seed continues a previous checksum", async () => {
+  await fc.assert(fc.property(keys(), keys(), (key, value) => {
     assert.equal(crc64(value, crc64(key)), crc64(concatBytes(key, value)));
   }));
 });

@@ -11,8 +11,8 @@ import { keys } from "../../helpers/arbitraries.ts";
 
 const ALL_BYTES = Uint8Array.from({ length: 256 }, (_, byte) => byte);
 
-test("hex() and parseHex() round-trip", () => {
-  fc.assert(fc.property(keys(), (bytes) => {
+test("hex() and parseHex() round-trip", async () => {
+  await fc.assert(fc.property(keys(), (bytes) => {
     assert.deepEqual(parseHex(hex(bytes)), bytes);
     assert.deepEqual(parseHex(hex(bytes).toUpperCase()), bytes);
   }));

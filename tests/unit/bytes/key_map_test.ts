@@ -62,14 +62,14 @@ test("KeyMap preserves insertion order", () => {
   assert.deepEqual(visited, expected);
 });
 
-test("KeyMap behaves like a Map keyed by hex-encoded keys", () => {
+test("KeyMap behaves like a Map keyed by hex-encoded keys", async () => {
   const key = fc.oneof(
     keys(2),
     texts().map((text) => text.slice(0, 1)).filter((text) => text.isWellFormed()),
   );
   const step = fc.record({ op: fc.constantFrom("set", "delete", "get"), key, value: fc.nat() });
   const content = (key: Uint8Array | string) => hex(typeof key === "string" ? utf8Encode(key) : key);
-  fc.assert(fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
+  await fc.assert(fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
     const map = new KeyMap<number>();
     const model = new Map<string, number>();
     for (const { op, key, value } of steps) {

@@ -40,8 +40,8 @@ test("toRange() accepts bounds and encodes strings as UTF-8", () => {
   assert.equal(isEmptyRange(toRange({ start: "a", end: "a" })), true);
 });
 
-test("toRange() converts a prefix to exactly the keys that start with it", () => {
-  fc.assert(fc.property(shortKeys(), shortKeys(), (prefix, key) => {
+test("toRange() converts a prefix to exactly the keys that start with it", async () => {
+  await fc.assert(fc.property(shortKeys(), shortKeys(), (prefix, key) => {
     assert.equal(contains(toRange({ prefix }), key), startsWith(key, prefix));
   }));
   assert.deepEqual(toRange({ prefix: "user/" }), { start: utf8Encode("user/"), end: utf8Encode("user0") });
@@ -91,20 +91,22 @@ test("[TXN-156] prefixEnd() returns the first key after all keys with the prefix
   assert.deepEqual(prefix, b(1, 2));
 });
 
-test("[TXN-156] keyAfter() returns the immediate successor", () => {
-  fc.assert(fc.property(shortKeys(), shortKeys(), (key, other) => {
+test("[TXN-156] keyAfter() returns the immediate successor", async () => {
+  await fc.assert(fc.property(shortKeys(), shortKeys(), (key, other) => {
     const next = keyAfter(key);
     assert.ok(compareBytes(key, next) < 0);
     assert.ok(compareBytes(other, key) <= 0 || compareBytes(other, next) >= 0);
   }));
 });
 
-test("prefixRange() preserves range membership and excludes keys outside the prefix", () => {
-  fc.assert(fc.property(shortKeys(), ranges(), shortKeys(), shortKeys(), (prefix, range, key, otherKey) => {
-    const prefixedRange = prefixRange(prefix, range);
-    assert.equal(contains(prefixedRange, Uint8Array.of(...prefix, ...key)), contains(range, key));
-    if (!startsWith(otherKey, prefix)) assert.equal(contains(prefixedRange, otherKey), false);
-  }));
+test("prefixRange() preserves range membership and excludes keys outside the prefix", async () => {
+  await fc.assert(
+    fc.property(shortKeys(), ranges(), shortKeys(), shortKeys(), (prefix, range, key, otherKey) => {
+      const prefixedRange = prefixRange(prefix, range);
+      assert.equal(contains(prefixedRange, Uint8Array.of(...prefix, ...key)), contains(range, key));
+      if (!startsWith(otherKey, prefix)) assert.equal(contains(prefixedRange, otherKey), false);
+    }),
+  );
 });
 
 test("contains() includes the start and excludes the end", () => {
@@ -132,8 +134,8 @@ test("compareEnds() sorts an empty end key last", () => {
   }
 });
 
-test("intersect() contains exactly the keys that are in both ranges", () => {
-  fc.assert(fc.property(ranges(), ranges(), shortKeys(), (left, right, key) => {
+test("intersect() contains exactly the keys that are in both ranges", async () => {
+  await fc.assert(fc.property(ranges(), ranges(), shortKeys(), (left, right, key) => {
     const intersection = intersect(left, right);
     const inBoth = contains(left, key) && contains(right, key);
     assert.equal(intersection !== undefined && contains(intersection, key), inBoth);
@@ -144,14 +146,14 @@ test("intersect() contains exactly the keys that are in both ranges", () => {
   }));
 });
 
-test("isEmptyRange() is true if and only if the range does not contain its start", () => {
-  fc.assert(fc.property(ranges(), (range) => {
+test("isEmptyRange() is true if and only if the range does not contain its start", async () => {
+  await fc.assert(fc.property(ranges(), (range) => {
     assert.equal(isEmptyRange(range), !contains(range, range.start));
   }));
 });
 
-test("covers() is true if and only if the intersection equals the inner range", () => {
-  fc.assert(fc.property(ranges(), ranges(), (outer, inner) => {
+test("covers() is true if and only if the intersection equals the inner range", async () => {
+  await fc.assert(fc.property(ranges(), ranges(), (outer, inner) => {
     const intersection = intersect(outer, inner);
     const isSame = intersection !== undefined && compareBytes(intersection.start, inner.start) === 0 &&
       compareBytes(intersection.end, inner.end) === 0;

@@ -28,14 +28,14 @@ test("[KS-015] encodeBytes() writes groups of 8 bytes and a marker", () => {
   }
 });
 
-test("[KS-015] decodeBytes() reverses encodeBytes()", () => {
-  fc.assert(fc.property(keys(40), (key) => {
+test("[KS-015] decodeBytes() reverses encodeBytes()", async () => {
+  await fc.assert(fc.property(keys(40), (key) => {
     assert.deepEqual(decodeBytes(encodeBytes(key)), key);
   }));
 });
 
-test("[KS-015] encoded keys preserve their order regardless of suffix", () => {
-  fc.assert(fc.property(keys(), keys(), keys(3), keys(3), (a, b, suffixA, suffixB) => {
+test("[KS-015] encoded keys preserve their order regardless of suffix", async () => {
+  await fc.assert(fc.property(keys(), keys(), keys(3), keys(3), (a, b, suffixA, suffixB) => {
     const order = Math.sign(compareBytes(a, b));
     assert.equal(Math.sign(compareBytes(encodeBytes(a), encodeBytes(b))), order);
     if (order === 0) return;
@@ -66,12 +66,12 @@ test("[KS-015] decodeBytes() rejects malformed groups, markers and padding", () 
   }
 });
 
-test("[KS-015] decodeBytes() accepts only canonical encodings", () => {
+test("[KS-015] decodeBytes() accepts only canonical encodings", async () => {
   const groups = fc.array(fc.constantFrom(0x00, 0x01, 0xf6, 0xf7, 0xf8, 0xfe, 0xff), {
     minLength: 9,
     maxLength: 18,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(groups, (bytes) => {
       const encoded = Uint8Array.from(bytes);
       let key: Uint8Array;

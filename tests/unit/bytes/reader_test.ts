@@ -19,8 +19,8 @@ function boundaryValues(): fc.Arbitrary<bigint> {
   );
 }
 
-test("varint64(), varintNumber() and varint32() decode the output of protobuf's BinaryWriter", () => {
-  fc.assert(
+test("varint64(), varintNumber() and varint32() decode the output of protobuf's BinaryWriter", async () => {
+  await fc.assert(
     fc.property(uint64s(), (value) => {
       const bytes = new BinaryWriter().uint64(value).finish();
       const [bigintReader, exact, low, skipped] = [
@@ -50,8 +50,8 @@ test("varint32() decodes a negative int32 encoded in 10 bytes", () => {
   assert.equal(new ProtoReader(bytes).varint32() | 0, -2);
 });
 
-test("int64() reads signed values", () => {
-  fc.assert(fc.property(fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }), (value) => {
+test("int64() reads signed values", async () => {
+  await fc.assert(fc.property(fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }), (value) => {
     assert.equal(new ProtoReader(new BinaryWriter().int64(value).finish()).int64(), value);
   }));
 });
@@ -124,11 +124,11 @@ test("copyBytes() returns an exact-size copy for any length", () => {
   }
 });
 
-test("sharedBytes() copies fields into shared blocks of at most 8 KiB", () => {
+test("sharedBytes() copies fields into shared blocks of at most 8 KiB", async () => {
   const lengths = fc.array(fc.oneof(fc.integer({ min: 0, max: 300 }), fc.integer({ min: 0, max: 3_000 })), {
     maxLength: 80,
   });
-  fc.assert(fc.property(lengths, fc.boolean(), (sizes, isSharing) => {
+  await fc.assert(fc.property(lengths, fc.boolean(), (sizes, isSharing) => {
     const encoded = concat(sizes.map(bytesField));
     const shared = new ProtoReader(encoded);
     if (isSharing) shared.startSharing();

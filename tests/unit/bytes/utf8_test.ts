@@ -8,8 +8,8 @@ import { describeType, toBytes, utf8Decode, utf8Encode } from "../../../src/byte
 import { texts } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-test("utf8Encode() and utf8Decode() round-trip", () => {
-  fc.assert(fc.property(texts(), (text) => {
+test("utf8Encode() and utf8Decode() round-trip", async () => {
+  await fc.assert(fc.property(texts(), (text) => {
     const bytes = utf8Encode(text);
     assert.deepEqual(bytes, new TextEncoder().encode(text));
     assert.equal(utf8Decode(bytes), text);

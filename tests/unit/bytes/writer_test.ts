@@ -67,9 +67,9 @@ function messages(depth = 3): fc.Arbitrary<Step> {
   }));
 }
 
-test("ProtoWriter matches BinaryWriter for any chunk size", () => {
+test("ProtoWriter matches BinaryWriter for any chunk size", async () => {
   const chunkBytes = fc.constantFrom(1, 7, 64, 16 * 1024);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(messages(), { maxLength: 4 }), chunkBytes, (parts, size) => {
       const writer = new ProtoWriter(size);
       const finishedMessages: Uint8Array[] = [];
@@ -138,8 +138,8 @@ test("ProtoWriter rejects out-of-range values without writing anything", () => {
   assert.equal(writer.length, 0);
 });
 
-test("varintSize() is the number of bytes that varint() writes", () => {
-  fc.assert(fc.property(fc.oneof(fc.maxSafeNat(), fc.nat(70_000)), (value) => {
+test("varintSize() is the number of bytes that varint() writes", async () => {
+  await fc.assert(fc.property(fc.oneof(fc.maxSafeNat(), fc.nat(70_000)), (value) => {
     assert.equal(new ProtoWriter().varint(value).length, varintSize(value));
   }));
 });

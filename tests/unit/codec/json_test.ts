@@ -7,9 +7,9 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { json } from "../../../src/codec/json.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-test("json() round-trips every JSON value", () => {
+test("json() round-trips every JSON value", async () => {
   const codec = json<unknown>();
-  fc.assert(fc.property(fc.jsonValue(), (value) => {
+  await fc.assert(fc.property(fc.jsonValue(), (value) => {
     // JSON has no -0.
     const expected = JSON.parse(JSON.stringify(value));
     assert.deepEqual(codec.decode(codec.encode(value)), expected);

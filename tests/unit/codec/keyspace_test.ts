@@ -53,8 +53,8 @@ test("[KS-001] each codec reports its API version, mode and keyspace ID", () => 
   assert.equal(NULL_KEYSPACE_ID, 0xffffffff);
 });
 
-test("[KS-001] keys, ranges, region keys and region ranges round-trip", () => {
-  fc.assert(
+test("[KS-001] keys, ranges, region keys and region ranges round-trip", async () => {
+  await fc.assert(
     fc.property(fc.constantFrom(...ALL_CODECS), keys(), ranges(), (codec, key, r) => {
       assert.deepEqual(codec.decodeKey(codec.encodeKey(key)), key);
       assert.deepEqual(codec.decodeRegionKey(codec.encodeRegionKey(key)), key);
@@ -66,8 +66,8 @@ test("[KS-001] keys, ranges, region keys and region ranges round-trip", () => {
   );
 });
 
-test("[KS-001] key and region key encodings preserve order", () => {
-  fc.assert(fc.property(fc.constantFrom(...ALL_CODECS), keys(), keys(), (codec, left, right) => {
+test("[KS-001] key and region key encodings preserve order", async () => {
+  await fc.assert(fc.property(fc.constantFrom(...ALL_CODECS), keys(), keys(), (codec, left, right) => {
     const order = Math.sign(compareBytes(left, right));
     assert.equal(Math.sign(compareBytes(codec.encodeKey(left), codec.encodeKey(right))), order);
     assert.equal(Math.sign(compareBytes(codec.encodeRegionKey(left), codec.encodeRegionKey(right))), order);
@@ -152,10 +152,10 @@ test("[KS-004] decodeKey() leaves an empty (unset) key empty", () => {
   for (const codec of ALL_CODECS) assert.deepEqual(codec.decodeKey(EMPTY), EMPTY);
 });
 
-test("[KS-005] V2 region keys are prefixed and memcomparable-encoded, even for raw data", () => {
+test("[KS-005] V2 region keys are prefixed and memcomparable-encoded, even for raw data", async () => {
   for (const codec of V2) {
     const fullRange = codec.encodeRange(range("", ""));
-    fc.assert(fc.property(keys(), (key) => {
+    await fc.assert(fc.property(keys(), (key) => {
       assert.deepEqual(codec.encodeRegionKey(key), encodeBytes(codec.encodeKey(key)));
     }));
     assert.deepEqual(codec.encodeRegionRange(range("", "")), {
@@ -202,10 +202,10 @@ test("[KS-006] decodeRegionRange() strips the prefix from boundaries in the keys
   }
 });
 
-test("[KS-006] decodeRange() contains exactly the user keys whose encoding is in the range", () => {
+test("[KS-006] decodeRange() contains exactly the user keys whose encoding is in the range", async () => {
   const boundaries = () =>
     fc.constantFrom("", "78010202", "7801020200", "78010203", "7801020300", "7801020361", "78010204", "79");
-  fc.assert(
+  await fc.assert(
     fc.property(boundaries(), boundaries(), keys(2), (start, end, key) => {
       const stored = range(start, end);
       if (isEmptyRange(stored)) return;
@@ -250,8 +250,8 @@ test("[KS-010] V1 decodes each bucket boundary as a region key", () => {
   throwsKind(() => v1Codec("txn").decodeBucketKeys([b("61")]), "codec");
 });
 
-test("[KS-015] a V2 region key is the memcomparable encoding of the prefixed key", () => {
-  fc.assert(fc.property(fc.constantFrom(...V2), keys(), (codec, key) => {
+test("[KS-015] a V2 region key is the memcomparable encoding of the prefixed key", async () => {
+  await fc.assert(fc.property(fc.constantFrom(...V2), keys(), (codec, key) => {
     assert.deepEqual(decodeBytes(codec.encodeRegionKey(key)), concatBytes(codec.encodeKey(EMPTY), key));
   }));
 });

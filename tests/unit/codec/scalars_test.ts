@@ -15,13 +15,13 @@ const uint64s = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
 const int64s = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 
 /** Asserts that a codec round-trips values and preserves their order. */
-function assertOrderedRoundTrip<T>(
+async function assertOrderedRoundTrip<T>(
   codec: KeyCodec<T>,
   values: fc.Arbitrary<T>,
   compare: (a: T, b: T) => number,
-): void {
+): Promise<void> {
   assert.equal(codec.ordered, true);
-  fc.assert(
+  await fc.assert(
     fc.property(values, values, (a, b) => {
       const [left, right] = [codec.encode(a), codec.encode(b)];
       assert.deepEqual(codec.decode(left), a);
@@ -48,16 +48,16 @@ function compareDoubles(a: number, b: number): number {
   return a < b ? -1 : 1;
 }
 
-test("the bytes codec returns its input unchanged from encode() and decode()", () => {
+test("the bytes codec returns its input unchanged from encode() and decode()", async () => {
   const value = Uint8Array.of(1, 2);
   assert.equal(bytes.encode(value), value);
   assert.equal(bytes.decode(value), value);
-  assertOrderedRoundTrip(bytes, keys(), compareBytes);
+  await assertOrderedRoundTrip(bytes, keys(), compareBytes);
 });
 
-test("utf8 round-trips strings and sorts them by code point", () => {
+test("utf8 round-trips strings and sorts them by code point", async () => {
   const points = (text: string) => Array.from(text, (char) => char.codePointAt(0) ?? 0);
-  assertOrderedRoundTrip(utf8, texts(), (a, b) => {
+  await assertOrderedRoundTrip(utf8, texts(), (a, b) => {
     const [left, right] = [points(a), points(b)];
     const index = left.findIndex((point, i) => point !== right[i]);
     if (index < 0) return left.length - right.length;
@@ -66,25 +66,25 @@ test("utf8 round-trips strings and sorts them by code point", () => {
   throwsKind(() => utf8.decode(Uint8Array.of(0xff)), "codec");
 });
 
-test("prefix ranges of bytes and utf8 contain exactly the keys with that prefix", () => {
-  fc.assert(fc.property(keys(3), keys(4), (prefix, key) => {
+test("prefix ranges of bytes and utf8 contain exactly the keys with that prefix", async () => {
+  await fc.assert(fc.property(keys(3), keys(4), (prefix, key) => {
     assert.equal(contains(bytes.rangeOfPrefix(prefix), key), startsWith(key, prefix));
   }));
-  fc.assert(fc.property(texts(), texts(), (prefix, key) => {
+  await fc.assert(fc.property(texts(), texts(), (prefix, key) => {
     assert.equal(contains(utf8.rangeOfPrefix(prefix), utf8.encode(key)), key.startsWith(prefix));
     assert.equal(contains(utf8.rangeOfPrefix(prefix), utf8.encode(prefix + key)), true);
   }));
 });
 
-test("uint64 round-trips integers in 8 bytes and preserves order", () => {
+test("uint64 round-trips integers in 8 bytes and preserves order", async () => {
   assertGolden(uint64, [[0n, "0000000000000000"], [1n, "0000000000000001"], [
     2n ** 64n - 1n,
     "ffffffffffffffff",
   ]]);
-  assertOrderedRoundTrip(uint64, uint64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
+  await assertOrderedRoundTrip(uint64, uint64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
 });
 
-test("int64 round-trips integers in 8 bytes and preserves order", () => {
+test("int64 round-trips integers in 8 bytes and preserves order", async () => {
   assertGolden(int64, [
     [-(2n ** 63n), "0000000000000000"],
     [-1n, "7fffffffffffffff"],
@@ -92,10 +92,10 @@ test("int64 round-trips integers in 8 bytes and preserves order", () => {
     [1n, "8000000000000001"],
     [2n ** 63n - 1n, "ffffffffffffffff"],
   ]);
-  assertOrderedRoundTrip(int64, int64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
+  await assertOrderedRoundTrip(int64, int64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
 });
 
-test("float64 round-trips doubles in 8 bytes and preserves their total order", () => {
+test("float64 round-trips doubles in 8 bytes and preserves their total order", async () => {
   assertGolden(float64, [
     [-Infinity, "000fffffffffffff"],
     [-1.5, "4007ffffffffffff"],
@@ -105,7 +105,7 @@ test("float64 round-trips doubles in 8 bytes and preserves their total order", (
     [Infinity, "fff0000000000000"],
     [NaN, "fff8000000000000"],
   ]);
-  assertOrderedRoundTrip(
+  await assertOrderedRoundTrip(
     float64,
     fc.oneof(fc.double(), fc.constantFrom(0, -0, NaN, Infinity, -Infinity, 5e-324, -5e-324)),
     compareDoubles,
@@ -117,9 +117,9 @@ test("float64 decodes a non-canonical NaN and unaligned input", () => {
   assert.deepEqual(float64.decode(parseHex("ffbff8000000000000").subarray(1)), 1.5);
 });
 
-test("boolean encodes as one byte, and false sorts first", () => {
+test("boolean encodes as one byte, and false sorts first", async () => {
   assertGolden(boolean, [[false, "00"], [true, "01"]]);
-  assertOrderedRoundTrip(boolean, fc.boolean(), (a, b) => Number(a) - Number(b));
+  await assertOrderedRoundTrip(boolean, fc.boolean(), (a, b) => Number(a) - Number(b));
   throwsKind(() => boolean.decode(Uint8Array.of(2)), "codec");
 });
 

@@ -149,9 +149,9 @@ test("structured() preserves an error's name, message, stack, cause and aggregat
   assert.equal((roundTrip(bareError) as Error).message, "bare");
 });
 
-test("structured() preserves dates to the millisecond over their whole range", () => {
+test("structured() preserves dates to the millisecond over their whole range", async () => {
   const max = 8.64e15;
-  fc.assert(fc.property(fc.integer({ min: -max, max }), (ms) => {
+  await fc.assert(fc.property(fc.integer({ min: -max, max }), (ms) => {
     assert.equal((roundTrip(new Date(ms)) as Date).getTime(), ms);
   }));
   // Runtimes differ in whether invalid dates are deeply equal.
@@ -172,7 +172,7 @@ function inOrder(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, inOrder(field)]));
 }
 
-test("structured() round-trips arbitrary supported values", () => {
+test("structured() round-trips arbitrary supported values", async () => {
   const data = fc.anything({
     withBigInt: true,
     withDate: true,
@@ -183,7 +183,7 @@ test("structured() round-trips arbitrary supported values", () => {
     withNullPrototype: false,
     maxDepth: 4,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(data, (value) => {
       const encoded = codec.encode(value);
       const decoded = codec.decode(encoded);
@@ -340,7 +340,7 @@ test("structured() rejects malformed bytes with a codec error", () => {
   for (const digits of rows) throwsKind(() => codec.decode(parseHex(digits)), "codec");
 });
 
-test("structured() throws only codec errors for fuzzed input", () => {
+test("structured() throws only codec errors for fuzzed input", async () => {
   const samples = GOLDEN.map(([value]) => codec.encode([value, { value }, new Map([[value, value]])]));
   const mutatedSamples = fc.tuple(fc.nat(samples.length - 1), fc.nat(), fc.nat(255)).map(([i, at, byte]) => {
     const bytes = (samples[i] as Uint8Array).slice();
@@ -348,7 +348,7 @@ test("structured() throws only codec errors for fuzzed input", () => {
     return bytes;
   });
   const randomInputs = fc.uint8Array({ maxLength: 40 }).map((bytes) => Uint8Array.of(1, ...bytes));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(mutatedSamples, randomInputs), (bytes) => {
       try {
         codec.decode(bytes);

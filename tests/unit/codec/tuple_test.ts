@@ -132,8 +132,8 @@ test("tuple() encodes the largest 8-byte integers with the fixed-length type cod
   }
 });
 
-test("tuple() round-trips items and preserves bigint and number types", () => {
-  fc.assert(
+test("tuple() round-trips items and preserves bigint and number types", async () => {
+  await fc.assert(
     fc.property(tuples(), (value) => {
       assert.deepEqual(anyTuple.decode(anyTuple.encode(value)), value);
     }),
@@ -141,9 +141,9 @@ test("tuple() round-trips items and preserves bigint and number types", () => {
   );
 });
 
-test("tuple() sorts by type, value and length", () => {
+test("tuple() sorts by type, value and length", async () => {
   assert.equal(anyTuple.ordered, true);
-  fc.assert(
+  await fc.assert(
     fc.property(tuples(), tuples(), fc.nat(4), (a, c, shared) => {
       const second = [...a.slice(0, shared), ...c];
       const order = Math.sign(compareTuples(a, second));
@@ -153,8 +153,8 @@ test("tuple() sorts by type, value and length", () => {
   );
 });
 
-test("rangeOfPrefix() contains exactly the tuples that start with the items", () => {
-  fc.assert(
+test("rangeOfPrefix() contains exactly the tuples that start with the items", async () => {
+  await fc.assert(
     fc.property(tuples(), tuples(), fc.nat(4), (prefix, other, shared) => {
       const value = [...prefix.slice(0, shared), ...other];
       const hasPrefix = value.length >= prefix.length &&
@@ -267,7 +267,7 @@ test("tuple() decodes a NaN with any payload, and encodes it canonically", () =>
   assert.deepEqual(anyTuple.encode(decoded), parseHex("21fff8000000000000"));
 });
 
-test("tuple() accepts only the canonical encoding of items other than floats", () => {
+test("tuple() accepts only the canonical encoding of items other than floats", async () => {
   const code = fc.constantFrom(
     0,
     1,
@@ -288,7 +288,7 @@ test("tuple() accepts only the canonical encoding of items other than floats", (
     0xfe,
     0xff,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(code, { maxLength: 14 }), (bytes) => {
       const encoded = Uint8Array.from(bytes);
       let value: readonly TupleItem[];

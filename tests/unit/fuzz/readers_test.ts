@@ -42,18 +42,20 @@ interface Target {
   readonly mayFail?: boolean | undefined;
 }
 
-function responses(schema: Parameters<typeof arbitraryMessage>[0], read: Target["read"]): Target {
-  return { samples: messages(schema), read, mayFail: true };
+async function responses(
+  schema: Parameters<typeof arbitraryMessage>[0],
+  read: Target["read"],
+): Promise<Target> {
+  return { samples: await messages(schema), read, mayFail: true };
 }
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
 /** Deterministic samples, encoded by the generated code. */
-function messages(schema: Parameters<typeof arbitraryMessage>[0]): Uint8Array[] {
-  return fc.sample(arbitraryMessage(schema), { seed: 1, numRuns: 20 }).map((sample) =>
-    toBinary(schema, sample)
-  );
+async function messages(schema: Parameters<typeof arbitraryMessage>[0]): Promise<Uint8Array[]> {
+  const samples = await fc.sample(arbitraryMessage(schema), { seed: 1, numRuns: 20 });
+  return samples.map((sample) => toBinary(schema, sample));
 }
 
 function textTarget(samples: readonly string[], read: (text: string) => unknown): Target {
@@ -106,7 +108,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
     },
   },
   "batched responses": {
-    samples: messages(kvrpc.GetResponseSchema).map((sample) =>
+    samples: (await messages(kvrpc.GetResponseSchema)).map((sample) =>
       toBinary(
         tikv.BatchCommandsResponseSchema,
         create(tikv.BatchCommandsResponseSchema, {
@@ -117,12 +119,12 @@ const TARGETS: Readonly<Record<string, Target>> = {
     ),
     read: (bytes) => new BatchResponses().read(new ProtoReader(bytes)),
   },
-  "KvGet responses": responses(kvrpc.GetResponseSchema, COMMANDS.KvGet.decode),
-  "KvScan responses": responses(kvrpc.ScanResponseSchema, COMMANDS.KvScan.decode),
-  "KvBatchGet responses": responses(kvrpc.BatchGetResponseSchema, COMMANDS.KvBatchGet.decode),
-  "KvPrewrite responses": responses(kvrpc.PrewriteResponseSchema, COMMANDS.KvPrewrite.decode),
-  "RawScan responses": responses(kvrpc.RawScanResponseSchema, COMMANDS.RawScan.decode),
-  "TSO responses": { samples: messages(pdpb.TsoResponseSchema), read: decodeTsoResponse },
+  "KvGet responses": await responses(kvrpc.GetResponseSchema, COMMANDS.KvGet.decode),
+  "KvScan responses": await responses(kvrpc.ScanResponseSchema, COMMANDS.KvScan.decode),
+  "KvBatchGet responses": await responses(kvrpc.BatchGetResponseSchema, COMMANDS.KvBatchGet.decode),
+  "KvPrewrite responses": await responses(kvrpc.PrewriteResponseSchema, COMMANDS.KvPrewrite.decode),
+  "RawScan responses": await responses(kvrpc.RawScanResponseSchema, COMMANDS.RawScan.decode),
+  "TSO responses": { samples: await messages(pdpb.TsoResponseSchema), read: decodeTsoResponse },
   "KV Connect reads": { samples: [KV_READ], read: readSnapshotRead },
   "KV Connect writes": { samples: [KV_WRITE], read: readAtomicWrite },
   "certificates": { samples: [cert], read: (bytes) => readPem("cert", bytes, "certificates") },

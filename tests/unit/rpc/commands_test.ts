@@ -147,10 +147,10 @@ test("keys, isLong and mayReadReplica are set for the expected commands", () => 
   ]);
 });
 
-test("a command with a generated codec omits the Context and copies its response bytes", () => {
+test("a command with a generated codec omits the Context and copies its response bytes", async () => {
   const command = COMMANDS.RawCompareAndSwap;
   const bodies = arbitraryMessage(kvrpc.RawCASRequestSchema, { without: ["context"] });
-  fc.assert(fc.property(bodies, arbitraryMessage(kvrpc.RawCASResponseSchema), (body, response) => {
+  await fc.assert(fc.property(bodies, arbitraryMessage(kvrpc.RawCASResponseSchema), (body, response) => {
     const bytes = toBinary(kvrpc.RawCASRequestSchema, body as kvrpc.RawCASRequest);
     assert.deepEqual(command.encode(body as kvrpc.RawCASRequest), bytes);
     const input = toBinary(kvrpc.RawCASResponseSchema, response as kvrpc.RawCASResponse);

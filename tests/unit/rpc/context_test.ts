@@ -63,13 +63,13 @@ test("[RPC-029] peer roles encode to their metapb.PeerRole numbers", () => {
   assert.equal(fromBinary(ContextSchema, encodeRegionContext(REGION)).keyspace.case, undefined);
 });
 
-test("[RPC-029] every per-request Context field round-trips through the generated decoder", () => {
+test("[RPC-029] every per-request Context field round-trips through the generated decoder", async () => {
   const names = ["regionId", "regionEpoch", "peer", "apiVersion", "keyspaceId", "keyspaceName", "clusterId"];
   const messages = arbitraryMessage(ContextSchema, {
     without: [...UNUSED_FIELDS, ...names, "resourceControlContext"],
   });
   const resourceControl = fc.option(fc.record({ name: fc.string() }), { nil: undefined });
-  fc.assert(fc.property(messages, resourceControl, (message, resourceControl) => {
+  await fc.assert(fc.property(messages, resourceControl, (message, resourceControl) => {
     const generatedContext = message as Context;
     const expectedContext = create(ContextSchema, {
       ...generatedContext,

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { DetectTable } from "../../../../src/playground/mvcc/deadlock.ts";
 import type { WaitEdge } from "../../../../src/playground/mvcc/deadlock.ts";
 import { latestPut } from "../../../../src/playground/mvcc/versions.ts";
@@ -39,11 +39,11 @@ test("[TXN-120] a wait-for edge on two keys remains until both are removed", () 
   assert.equal(table.detect(edge(2, 1), 0), undefined);
 });
 
-test("[TXN-120] [TST-009] an edge is reported as a deadlock if and only if it creates a cycle, and the wait chain is that cycle", () => {
+test("[TXN-120] [TST-009] an edge is reported as a deadlock if and only if it creates a cycle, and the wait chain is that cycle", async () => {
   const pair = fc.tuple(fc.integer({ min: 1, max: 6 }), fc.integer({ min: 1, max: 6 })).filter(([a, b]) =>
     a !== b
   );
-  fc.assert(fc.property(fc.array(pair, { maxLength: 30 }), (pairs) => {
+  await fc.assert(fc.property(fc.array(pair, { maxLength: 30 }), (pairs) => {
     const table = new DetectTable(1_000);
     const graph = new Map<number, Set<number>>();
     const reaches = (from: number, to: number, visited: Set<number> = new Set()): boolean => {

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeBytes } from "../../../../src/bytes/memcomparable.ts";
 import { commitKeys, resolveKeys, rollbackKeys } from "../../../../src/playground/mvcc/commit.ts";
 import { MvccEngine } from "../../../../src/playground/mvcc/engine.ts";
@@ -222,8 +222,8 @@ function runPlans(plans: readonly Plan[]): { readonly model: Model; readonly out
 
 const PLANS = fc.array(PLAN, { minLength: 1, maxLength: 8 });
 
-test("[TXN-165] a transaction is atomic regardless of when its client crashes", () => {
-  fc.assert(
+test("[TXN-165] a transaction is atomic regardless of when its client crashes", async () => {
+  await fc.assert(
     fc.property(PLANS, fc.nat(100), (plans, tsOffset) => {
       const { model, outcomes } = runPlans(plans);
       for (const ts of [model.nextTs(), model.nextTs() - BigInt(tsOffset)]) {
@@ -252,8 +252,8 @@ function commitsOf(model: Model, startTs: bigint, keys: readonly string[]): bigi
   });
 }
 
-test("[TXN-094] an acknowledged commit is durable and keeps its commitTs", () => {
-  fc.assert(
+test("[TXN-094] an acknowledged commit is durable and keeps its commitTs", async () => {
+  await fc.assert(
     fc.property(PLANS, (plans) => {
       const { model, outcomes } = runPlans(plans);
       model.readAll(model.nextTs());
@@ -266,8 +266,8 @@ test("[TXN-094] an acknowledged commit is durable and keeps its commitTs", () =>
   );
 });
 
-test("a rolled-back transaction never commits", () => {
-  fc.assert(
+test("a rolled-back transaction never commits", async () => {
+  await fc.assert(
     fc.property(PLANS, (plans) => {
       const { model, outcomes } = runPlans(plans);
       for (const { startTs, keys, isRolledBack } of outcomes) {
@@ -287,8 +287,8 @@ test("a rolled-back transaction never commits", () => {
   );
 });
 
-test("[TXN-094] snapshot reads are repeatable", () => {
-  fc.assert(
+test("[TXN-094] snapshot reads are repeatable", async () => {
+  await fc.assert(
     fc.property(PLANS, PLANS, (before, after) => {
       const model = new Model();
       for (const plan of before) model.client(plan);
@@ -302,8 +302,8 @@ test("[TXN-094] snapshot reads are repeatable", () => {
   );
 });
 
-test("[TXN-095] 1PC commits all keys atomically and leaves no locks", () => {
-  fc.assert(
+test("[TXN-095] 1PC commits all keys atomically and leaves no locks", async () => {
+  await fc.assert(
     fc.property(PLANS, (plans) => {
       const { model, outcomes } = runPlans(plans.map((plan) => ({ ...plan, path: "1pc" })));
       for (const { startTs, keys, commitTs } of outcomes) {
@@ -315,9 +315,9 @@ test("[TXN-095] 1PC commits all keys atomically and leaves no locks", () => {
   );
 });
 
-test("version lookups match a sorted list model under writes and deletes", () => {
+test("version lookups match a sorted list model under writes and deletes", async () => {
   const change = fc.record({ ts: fc.bigInt(0n, 20n), isDeletion: fc.boolean() });
-  fc.assert(fc.property(fc.array(change), fc.bigInt(0n, 21n), (changes, ts) => {
+  await fc.assert(fc.property(fc.array(change), fc.bigInt(0n, 21n), (changes, ts) => {
     const tables = new ColumnFamilies();
     const model = new Set<bigint>();
     const key = encoded("k");

@@ -25,18 +25,18 @@ function bytesOf(schema: DescMessage, response: Message, unknownBytes: Uint8Arra
   return concatBytes(toBinary(schema, response), unknownBytes);
 }
 
-test("[RPC-033] the RawScan entry decoder matches the full decoder, omitting unset fields", () => {
+test("[RPC-033] the RawScan entry decoder matches the full decoder, omitting unset fields", async () => {
   const responses = arbitraryMessage(kvrpc.RawScanResponseSchema);
-  fc.assert(fc.property(responses, unknownFields, (response, unknownBytes) => {
+  await fc.assert(fc.property(responses, unknownFields, (response, unknownBytes) => {
     const bytes = bytesOf(kvrpc.RawScanResponseSchema, response, unknownBytes);
     const { regionError, kvs } = COMMANDS.RawScan.decode(bytes);
     assert.deepEqual(SCAN_RAW_ENTRIES.decode(bytes), { regionError, kvs: kvs.map(entryOf) });
   }));
 });
 
-test("[RPC-033] the KvScan entry decoder matches the full decoder, omitting unset fields", () => {
+test("[RPC-033] the KvScan entry decoder matches the full decoder, omitting unset fields", async () => {
   const responses = arbitraryMessage(kvrpc.ScanResponseSchema);
-  fc.assert(fc.property(responses, unknownFields, (response, unknownBytes) => {
+  await fc.assert(fc.property(responses, unknownFields, (response, unknownBytes) => {
     const bytes = bytesOf(kvrpc.ScanResponseSchema, response, unknownBytes);
     const { regionError, error, pairs } = COMMANDS.KvScan.decode(bytes);
     assert.deepEqual(SCAN_ENTRIES.decode(bytes), { regionError, error, pairs: pairs.map(entryOf) });

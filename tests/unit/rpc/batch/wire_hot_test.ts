@@ -52,15 +52,15 @@ test("[RPC-033] the hot-path commands, and no others, have hand-written codecs",
 });
 
 for (const { command, request, response } of hotPathCommands) {
-  test(`[RPC-033] encode() of ${command.name} matches the generated encoder`, () => {
+  test(`[RPC-033] encode() of ${command.name} matches the generated encoder`, async () => {
     const bodies = arbitraryMessage(request, { without: ["context"] }).map(clearResponseFields);
-    fc.assert(fc.property(bodies, (body) => {
+    await fc.assert(fc.property(bodies, (body) => {
       assert.deepEqual(command.encode(body), toBinary(request, body));
     }));
   });
 
-  test(`decode() of ${command.name} matches the generated decoder and skips unknown fields`, () => {
-    fc.assert(
+  test(`decode() of ${command.name} matches the generated decoder and skips unknown fields`, async () => {
+    await fc.assert(
       fc.property(arbitraryMessage(response), unknownFields, unknownFields, (message, before, after) => {
         const bytes = concatBytes(before, toBinary(response, message), after);
         // Zero the input afterwards to verify that the decoder copies the bytes it keeps.
@@ -78,8 +78,8 @@ for (const { command, request, response } of hotPathCommands) {
     );
   });
 
-  test(`decodeFrom() of ${command.name} does not read beyond its message`, () => {
-    fc.assert(fc.property(arbitraryMessage(response), (message) => {
+  test(`decodeFrom() of ${command.name} does not read beyond its message`, async () => {
+    await fc.assert(fc.property(arbitraryMessage(response), (message) => {
       const bytes = toBinary(response, message);
       const reader = new ProtoReader(concatBytes(new Uint8Array(3), bytes, new Uint8Array([0xff, 0xff])));
       reader.pos = 3;
@@ -89,8 +89,8 @@ for (const { command, request, response } of hotPathCommands) {
     }));
   });
 
-  test(`decode() of ${command.name} fails on truncated input only with a protocol error or RangeError`, () => {
-    fc.assert(fc.property(arbitraryMessage(response, { depth: 1 }), fc.nat(), (message, cutOffset) => {
+  test(`decode() of ${command.name} fails on truncated input only with a protocol error or RangeError`, async () => {
+    await fc.assert(fc.property(arbitraryMessage(response, { depth: 1 }), fc.nat(), (message, cutOffset) => {
       const bytes = toBinary(response, message);
       const truncated = bytes.subarray(0, cutOffset % (bytes.length + 1));
       try {

@@ -38,9 +38,9 @@ const requests = fc.array(
   { maxLength: 6 },
 );
 
-test("[RPC-014] writeBatchRequest() matches the generated encoder for every command", () => {
+test("[RPC-014] writeBatchRequest() matches the generated encoder for every command", async () => {
   const writer = new ProtoWriter();
-  fc.assert(fc.property(requests, fc.constantFrom(0, 1_790_000_000_123), (items, wallMs) => {
+  await fc.assert(fc.property(requests, fc.constantFrom(0, 1_790_000_000_123), (items, wallMs) => {
     const message = create(tikv.BatchCommandsRequestSchema, {
       requests: items.map(({ field, message, context }) => {
         const hasContext = field.message?.fields[0]?.localName === "context";
@@ -106,9 +106,9 @@ test("large values are included in a batch without copying", () => {
   assert.deepEqual(unaryRequests, expected);
 });
 
-test("encodeUnaryRequest() prepends the Context to the body", () => {
+test("encodeUnaryRequest() prepends the Context to the body", async () => {
   const requests = arbitraryMessage(kvrpc.RawGetRequestSchema);
-  fc.assert(fc.property(requests, (message) => {
+  await fc.assert(fc.property(requests, (message) => {
     const { context, ...body } = message as kvrpc.RawGetRequest;
     const contextBytes = context === undefined ? new Uint8Array() : toBinary(kvrpc.ContextSchema, context);
     const bodyBytes = toBinary(kvrpc.RawGetRequestSchema, create(kvrpc.RawGetRequestSchema, body as never));
@@ -125,13 +125,13 @@ function read(bytes: Uint8Array, batch: BatchResponses = new BatchResponses()): 
   return batch;
 }
 
-test("[RPC-014] BatchResponses locates each response of a generated message", () => {
+test("[RPC-014] BatchResponses locates each response of a generated message", async () => {
   const shape = fc.array(
     fc.tuple(ids, arbitraryMessage(tikv.BatchCommandsResponse_ResponseSchema, { depth: 2 })),
   );
   const health = fc.option(arbitraryMessage(kvrpc.HealthFeedbackSchema), { nil: undefined });
   const batch = new BatchResponses();
-  fc.assert(fc.property(shape, health, fc.nat(), unknownFields, (pairs, health, load, unknownBytes) => {
+  await fc.assert(fc.property(shape, health, fc.nat(), unknownFields, (pairs, health, load, unknownBytes) => {
     const message = create(tikv.BatchCommandsResponseSchema, {
       responses: pairs.map(([, response]) => response as tikv.BatchCommandsResponse_Response),
       requestIds: pairs.map(([id]) => BigInt(id)),

@@ -224,9 +224,9 @@ function assertSame(buffer: WriteBuffer, model: Model): void {
   assert.equal(buffer.depth, model.depth);
 }
 
-test("[TXN-050] [TXN-051] [TXN-052] [TXN-053] the buffer matches a reference model under random operations", () => {
+test("[TXN-050] [TXN-051] [TXN-052] [TXN-053] the buffer matches a reference model under random operations", async () => {
   const coveredCases = new Set<string>();
-  fc.assert(
+  await fc.assert(
     fc.property(steps(), (list) => {
       const buffer = new WriteBuffer(LIMITS);
       const model = new Model();

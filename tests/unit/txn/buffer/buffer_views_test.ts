@@ -243,9 +243,9 @@ test("get() returns a copy", () => {
   }
 });
 
-test("[TXN-055] entries() yields every untouched key once and in order under concurrent writes", () => {
+test("[TXN-055] entries() yields every untouched key once and in order under concurrent writes", async () => {
   const key = fc.integer({ min: 0, max: 300 }).map((n) => b(`k${String(n).padStart(3, "0")}`));
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(key, { maxLength: 120 }),
       fc.array(fc.tuple(fc.boolean(), key), { maxLength: 200, size: "max" }),
@@ -276,21 +276,23 @@ test("[TXN-055] entries() yields every untouched key once and in order under con
   );
 });
 
-test("cursor() visits the same entries as entries(), in any order of writes", () => {
+test("cursor() visits the same entries as entries(), in any order of writes", async () => {
   const step = fc.tuple(fc.nat(40), fc.constantFrom("put", "delete", "lock", "undo"));
-  fc.assert(fc.property(fc.array(step, { maxLength: 40 }), fc.constantFrom(-1, 0, 1), (steps, direction) => {
-    const buffer = new WriteBuffer();
-    for (const [byte, action] of steps.toSorted(([x], [y]) => (x - y) * direction)) {
-      const [key, checkpoint] = [Uint8Array.of(byte), buffer.checkpoint()];
-      if (action === "delete") buffer.delete(key);
-      else if (action === "lock") buffer.updateFlags(key, ["locked"]);
-      else buffer.put(key, new Uint8Array(100).fill(byte));
-      if (action === "undo") buffer.revert(checkpoint);
-    }
-    const visited: BufferEntry[] = [];
-    for (const entry = buffer.cursor(); entry.next();) {
-      visited.push({ key: entry.key, flags: entry.flags, write: entry.write });
-    }
-    assert.deepEqual(visited, [...buffer.entries(undefined, { lockOnly: true })]);
-  }));
+  await fc.assert(
+    fc.property(fc.array(step, { maxLength: 40 }), fc.constantFrom(-1, 0, 1), (steps, direction) => {
+      const buffer = new WriteBuffer();
+      for (const [byte, action] of steps.toSorted(([x], [y]) => (x - y) * direction)) {
+        const [key, checkpoint] = [Uint8Array.of(byte), buffer.checkpoint()];
+        if (action === "delete") buffer.delete(key);
+        else if (action === "lock") buffer.updateFlags(key, ["locked"]);
+        else buffer.put(key, new Uint8Array(100).fill(byte));
+        if (action === "undo") buffer.revert(checkpoint);
+      }
+      const visited: BufferEntry[] = [];
+      for (const entry = buffer.cursor(); entry.next();) {
+        visited.push({ key: entry.key, flags: entry.flags, write: entry.write });
+      }
+      assert.deepEqual(visited, [...buffer.entries(undefined, { lockOnly: true })]);
+    }),
+  );
 });

@@ -62,13 +62,13 @@ test("[TXN-050] an empty index finds nothing and allocates nothing", () => {
   assert.equal(index.capacityBytes, 0);
 });
 
-test("[TXN-050] keys with shared prefixes are found and ordered by content", () => {
+test("[TXN-050] keys with shared prefixes are found and ordered by content", async () => {
   const byte = fc.constantFrom(0, 1, 0x61, 0xff);
   const tail = fc.array(byte, { maxLength: 7 });
   // Trailing zeros, prefixes of other keys and long common prefixes defeat a 4-byte comparison.
   const prefix = fc.constantFrom("", "t\0\0\0", "table/rows/", "\0\0\0\0\0\0\0\0");
   const key = fc.tuple(prefix, tail).map(([start, end]) => Uint8Array.of(...utf8Encode(start), ...end));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(key, { maxLength: 400, size: "max" }), (keys) => {
       assertHas(insertAll(keys), keys);
     }),
