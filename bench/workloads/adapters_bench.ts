@@ -5,7 +5,7 @@
 //
 //   DENO_KV_ACCESS_TOKEN=a-long-secret deno run -A --unstable-kv bench/workloads/adapters_bench.ts --redis PATH
 
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
@@ -20,8 +20,9 @@ import { defineRateLimiter } from "../../src/adapters/rate_limiter.ts";
 import { createUnstorageDriver } from "../../src/adapters/unstorage.ts";
 import { openKv } from "../../src/kv/mod.ts";
 import { serveKv } from "../../src/kv_connect/mod.ts";
-import { CACHE_DIR, installPackages } from "../../tools/runtimes.ts";
+import { CACHE_DIR, installPackages, toolBinary } from "../../tools/runtimes.ts";
 
+const PACKAGES_DIR = join(CACHE_DIR, "interfaces", "bench");
 const PACKAGES = {
   "@keyv/redis": "6.3.0",
   "abstract-level": "3.1.1",
@@ -86,8 +87,8 @@ async function report(
   }
 }
 
-await installPackages(join(CACHE_DIR, "interfaces", "bench"), PACKAGES);
-const require = createRequire(join(CACHE_DIR, "interfaces", "bench", "index.js"));
+await installPackages(PACKAGES_DIR, PACKAGES);
+const require = createRequire(join(PACKAGES_DIR, "index.js"));
 const folder = await mkdtemp(join(tmpdir(), "tikv-bench-"));
 const tools = join(import.meta.dirname ?? ".", "..", "..", "tools");
 const [redis] = await start(
@@ -168,7 +169,17 @@ for (
 }
 
 const session = require("express-session");
-const { RedisStore } = require("connect-redis");
+// connect-redis is ESM only, and Deno would resolve its imports in this project instead of its own folder.
+execFileSync(await toolBinary("esbuild"), [
+  "connect-redis",
+  "--bundle",
+  "--platform=node",
+  "--outfile=store.cjs",
+  "--log-level=error",
+], {
+  cwd: PACKAGES_DIR,
+});
+const { RedisStore } = require("./store.cjs");
 const sessions = await require("redis").createClient({ url: "redis://127.0.0.1:36379" }).connect();
 const SESSION = { cookie: { originalMaxAge: 60_000 }, ...VALUE };
 for (
