@@ -38,8 +38,8 @@ function samplesOf(streamId: number): Uint8Array[] {
   ];
 }
 
-/** On HEADERS for an unknown stream, Bun creates an unreachable stream whose error crashes the process. */
-const skip = versions["bun"] === undefined ? false : "Bun crashes on an unhandled internal stream error";
+/** On HEADERS for an unknown stream, Bun 1.4 creates an unreachable stream whose error crashes the process. */
+const skip = versions["bun"]?.startsWith("1.4.") ? "Bun 1.4 crashes on an unhandled stream error" : false;
 
 testUnless(skip)("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000 }, async () => {
   const counts = { responses: 0, errors: 0 };
