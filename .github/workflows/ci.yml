@@ -41,8 +41,8 @@ jobs:
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
           node-version: 20
-      - run: npx --yes deno@2.9.10 task demo
-      - run: npx --yes deno@2.9.10 task test
+      - run: npx --yes deno@2.9.9 task demo
+      - run: npx --yes deno@2.9.9 task test
   tikv:
     # The latest LTS release of TiKV and PD.
     runs-on: ubuntu-24.04
@@ -56,4 +56,4 @@ jobs:
         with:
           go-version: "1.27"
           cache-dependency-path: "**/go.sum"
-      - run: npx --yes deno@2.9.10 task cluster test --version v8.5.7
+      - run: npx --yes deno@2.9.9 task cluster test --version v8.5.7

@@ -24,7 +24,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup-tiup
-      - run: npx --yes deno@2.9.10 task cluster smoke --api-version ${{ matrix.api-version }} --mode ${{ matrix.mode }}
+      - run: npx --yes deno@2.9.9 task cluster smoke --api-version ${{ matrix.api-version }} --mode ${{ matrix.mode }}
   tikv:
     # The long version of what pull requests run on the LTS release, on the nightly build.
     runs-on: ubuntu-24.04
@@ -38,8 +38,8 @@ jobs:
         with:
           go-version: "1.27"
           cache-dependency-path: "**/go.sum"
-      - run: npx --yes deno@2.9.10 task cluster test --long
-      - run: npx --yes deno@2.9.10 task cluster upgrade --from v8.5.7
+      - run: npx --yes deno@2.9.9 task cluster test --long
+      - run: npx --yes deno@2.9.9 task cluster upgrade --from v8.5.7
   gate:
     # The gate without sharding between the runtimes.
     runs-on: ubuntu-24.04
@@ -72,5 +72,5 @@ jobs:
           node-version: 26
       - name: Simulate
         run: |
-          npx --yes deno@2.9.10 task simulate --seed 301 --seeds 1701
-          npx --yes deno@2.9.10 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2
+          npx --yes deno@2.9.9 task simulate --seed 301 --seeds 1701
+          npx --yes deno@2.9.9 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2

@@ -23,14 +23,14 @@ jobs:
           go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - name: Check that the manifests and the README are those of this release
-        run: npx --yes deno@2.9.10 task release --check "${GITHUB_REF_NAME#v}"
+        run: npx --yes deno@2.9.9 task release --check "${GITHUB_REF_NAME#v}"
       - run: bash .ci/run
         env:
           TIKV_REQUIRE: go,cc,git,nginx,rclone,elle
       - name: Build the npm tarball
-        run: npx --yes deno@2.9.10 task pack --out package --repository "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+        run: npx --yes deno@2.9.9 task pack --out package --repository "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - name: Publish to JSR
-        run: npx --yes deno@2.9.10 publish
+        run: npx --yes deno@2.9.9 publish
       - name: Create the GitHub release
         run: |
           gh release view "$GITHUB_REF_NAME" ||

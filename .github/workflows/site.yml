@@ -19,7 +19,7 @@ jobs:
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
           node-version: 26
-      - run: npx --yes deno@2.9.10 task site --base "/${GITHUB_REPOSITORY#*/}/"
+      - run: npx --yes deno@2.9.9 task site --base "/${GITHUB_REPOSITORY#*/}/"
       - uses: actions/upload-pages-artifact@56afc609e74202658d3ffba0e8f6dda462b719fa # v3.0.1
         with:
           path: .cache/site
