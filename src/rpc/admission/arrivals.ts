@@ -25,8 +25,9 @@ export class Arrivals {
   #pending = 0;
   #meanPending = 0;
 
+  /** It is too low for at most the proof time after the first request, whatever the period. */
   get callRate(): number {
-    return this.#calls / Math.max(this.#coverage, MIN_COVERAGE);
+    return this.#calls / this.#covered;
   }
 
   /** Whether more calls arrive than the store has sustained, and than chance explains. */
@@ -71,7 +72,7 @@ export class Arrivals {
   onBacklog(pending: number, intervalMs: number): void {
     this.#meanPending += (this.#pending - this.#meanPending) * (1 - Math.exp(-intervalMs / this.#periodMs));
     this.#pending = pending;
-    const growthRate = (pending - this.#meanPending) / this.#periodMs;
+    const growthRate = (pending - this.#meanPending) / this.#periodMs / this.#covered;
     if (growthRate <= this.callRate * (NOISE - 1)) return;
     this.#servedCallRate = Math.min(this.#servedCallRate, Math.max(0, this.callRate - growthRate));
   }
@@ -102,6 +103,11 @@ export class Arrivals {
 
   endSurge(): void {
     this.#excess = Math.min(0, this.#excess);
+  }
+
+  /** The `coverage` by which a moving mean is corrected. The first few calls say little about a rate. */
+  get #covered(): number {
+    return Math.max(this.#coverage, Math.min(MIN_COVERAGE, PROOF_MS / this.#periodMs));
   }
 
   /** The standard deviation of a Poisson count is its square root. */
