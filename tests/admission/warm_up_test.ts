@@ -6,11 +6,12 @@ import { test } from "node:test";
 import { Arrivals } from "../../src/rpc/admission/arrivals.ts";
 import { findBreaches } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
+import { assertShareOfOff } from "./oracle.ts";
 import { runScene } from "./run.ts";
 import { Draw, type Scene, WORKLOADS } from "./scene.ts";
 
 /** Its store has a queue by chance before the whole rate is proven, so the load is a surge when the step begins. */
-const KNOWN_MISSES = [26];
+const KNOWN_MISS = { seed: 26, share: 0.5 };
 
 /** A constant load below the capacity. Its timeout becomes short just before the latency rises. */
 function warmUpOf(seed: number): Scene {
@@ -47,7 +48,8 @@ test(
       const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
       if (findBreaches(comparison).some(({ rule }) => rule === 1)) seeds.push(seed);
     }
-    assert.deepEqual(seeds.filter((seed) => !KNOWN_MISSES.includes(seed)), []);
+    assert.deepEqual(seeds.filter((seed) => seed !== KNOWN_MISS.seed), []);
+    await assertShareOfOff(warmUpOf(KNOWN_MISS.seed), KNOWN_MISS.share);
   },
 );
 
