@@ -87,10 +87,9 @@ function install(name: string, runtimes: readonly RuntimeName[]): Step {
 }
 
 function demo(runtime: RuntimeName): Step {
-  const needs = [runtime === "oldestNode" ? INSTALLED_OLD : INSTALLED];
   return command(`demo (${runtime})`, [...SCRIPT_ARGUMENTS[runtime], "tools/demo/demo.ts", "src/rpc"], {
     runtime,
-    needs,
+    needs: [INSTALLED],
   });
 }
 
@@ -259,6 +258,9 @@ export const ALL_STEPS: readonly Step[] = [
   ...once("Elle", { files: LIST_APPEND, ...WITH_GO, prerequisites: [GO, CC, ELLE] }),
   suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),
   command("Deno example", ["task", "--config", "examples/deno-test/deno.json", "test"]),
-  demo("oldestNode"),
+  // Also tests the task's launcher, and the released alias of `oldestNode`.
+  command("demo (oldestNode)", ["task", "demo", "--runtime", "node22", "--", "src/rpc"], {
+    needs: [INSTALLED_OLD],
+  }),
   parity(),
 ];
