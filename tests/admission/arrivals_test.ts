@@ -96,3 +96,48 @@ test("a transaction is a new call at each store that it reaches", () => {
   assert.ok(first > 0);
   assert.deepEqual(later, [first, first]);
 });
+
+/** Offers random arrivals, and returns whether they were a surge at any time. A store that keeps up has ten intervals per second. */
+function offerRandomly(arrivals: Arrivals, random: SeededRandom, phase: Phase): boolean {
+  const { from, to, perSecond, keepsUp } = phase;
+  let [intervalAt, wasSurge] = [from, false];
+  for (let now = from; now < to; now += -Math.log(1 - random.next()) * 1_000 / perSecond) {
+    addCall(arrivals, 1_000, now);
+    wasSurge ||= arrivals.isSurge;
+    if (!keepsUp || now - intervalAt < 100) continue;
+    arrivals.onInterval(arrivals.callRate, now);
+    arrivals.onSustained(now - intervalAt);
+    intervalAt = now;
+  }
+  return wasSurge;
+}
+
+interface Phase {
+  readonly from: number;
+  readonly to: number;
+  readonly perSecond: number;
+  readonly keepsUp: boolean;
+}
+
+/** Of 500 light loads, counts those that are a surge in eight seconds of trouble, after a peak of twice their rate. */
+function countSurges(rise: number): number {
+  let count = 0;
+  for (let seed = 1; seed <= 500; seed++) {
+    const [arrivals, random] = [new Arrivals(), new SeededRandom(seed)];
+    const perSecond = 20 + 60 * random.next();
+    offerRandomly(arrivals, random, { from: 0, to: 3_000, perSecond: 2 * perSecond, keepsUp: true });
+    offerRandomly(arrivals, random, { from: 3_000, to: 20_000, perSecond, keepsUp: true });
+    const trouble = { from: 20_000, to: 28_000, perSecond: rise * perSecond, keepsUp: false };
+    count += Number(offerRandomly(arrivals, random, trouble));
+  }
+  return count;
+}
+
+test("at most 15% of unchanged random loads become a surge by chance during trouble", () => {
+  const count = countSurges(1);
+  assert.ok(count <= 75, `${count}`);
+});
+
+test("a random load that doubles is a surge, once an earlier peak has been forgotten", () => {
+  assert.equal(countSurges(2), 500);
+});

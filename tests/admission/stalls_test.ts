@@ -16,15 +16,13 @@ const SLOW = { timeout: 300_000 };
 const TIMEOUTS = 32;
 /** The least share of off in the scenes that still break rule 1; see "Where it falls short" in the manual. */
 const KNOWN_MISSES: Record<number, number> = {
-  2: 0.85,
   3: 0.3,
   4: 0.08,
   6: 0.9,
   7: 0.8,
   8: 0.6,
-  12: 0.12,
+  12: 0.1,
   15: 0.85,
-  16: 0.85,
 };
 
 /** An unchanged load on an almost idle store, whose latency peaks at 1.2 to 2.5 timeouts. */

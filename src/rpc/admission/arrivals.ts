@@ -64,8 +64,7 @@ export class Arrivals {
   onInterval(callRate: number, now: number): void {
     this.#decay(now);
     // A mean that has fallen by a standard deviation is what remains of an earlier load, which may have been rejected.
-    const calls = this.callRate * this.#periodMs;
-    this.#servedCallRate = callRate * this.#periodMs > calls + Math.sqrt(calls) ? 0 : callRate;
+    this.#servedCallRate = callRate > this.#plausibleRate ? 0 : callRate;
   }
 
   /** Follows `onInterval()`. Calls that have only added to the backlog, as those of a burst do, prove no rate. */
@@ -80,7 +79,11 @@ export class Arrivals {
   /** Records that the store has kept up in that interval. A long one was a pause, which says little about any rate. */
   onSustained(intervalMs: number): void {
     const periods = Math.min(intervalMs / this.#periodMs, 1 / INTERVALS_PER_ROUND_TRIP);
-    const remembered = this.#sustainedCallRate * Math.exp(-periods / MEMORY_BUDGETS);
+    // A random dip is not a lower load. If trouble began in one, the usual rate would otherwise be a surge.
+    const remembered = Math.max(
+      this.#sustainedCallRate * Math.exp(-periods / MEMORY_BUDGETS),
+      Math.min(this.#sustainedCallRate, this.#plausibleRate),
+    );
     // The first requests of an overload find no queue either, so a rate counts in full only after a while.
     const proof = Math.min(intervalMs / Math.min(this.#periodMs / 2, PROOF_MS), 1 / INTERVALS_PER_ROUND_TRIP);
     this.#meanCallRate += (this.#servedCallRate - this.#meanCallRate) * proof / 2;
@@ -108,6 +111,11 @@ export class Arrivals {
   /** The `coverage` by which a moving mean is corrected. The first few calls say little about a rate. */
   get #covered(): number {
     return Math.max(this.#coverage, Math.min(MIN_COVERAGE, PROOF_MS / this.#periodMs));
+  }
+
+  /** The call rate plus a standard deviation. The same load can have had that rate by chance. */
+  get #plausibleRate(): number {
+    return this.callRate + Math.sqrt(this.callRate / this.#periodMs);
   }
 
   /** The standard deviation of a Poisson count is its square root. */
