@@ -10,6 +10,7 @@ import { ManualClock, SeededRandom } from "../../src/playground/mod.ts";
 import { Admission } from "../../src/rpc/admission/admission.ts";
 import { Arrivals } from "../../src/rpc/admission/arrivals.ts";
 import { KvGet } from "../../src/rpc/commands/descriptors.ts";
+import { exponential } from "./run.ts";
 
 function addCall(arrivals: Arrivals, periodMs: number, now: number): void {
   arrivals.onRequest(periodMs, now);
@@ -97,11 +98,14 @@ test("a transaction is a new call at each store that it reaches", () => {
   assert.deepEqual(later, [first, first]);
 });
 
-/** Offers random arrivals, and returns whether they were a surge at any time. A store that keeps up has ten intervals per second. */
+/**
+ * Offers random arrivals, and returns whether they were a surge at any time. A store that keeps up has about ten
+ * intervals per second.
+ */
 function offerRandomly(arrivals: Arrivals, random: SeededRandom, phase: Phase): boolean {
   const { from, to, perSecond, keepsUp } = phase;
   let [intervalAt, wasSurge] = [from, false];
-  for (let now = from; now < to; now += -Math.log(1 - random.next()) * 1_000 / perSecond) {
+  for (let now = from; now < to; now += exponential(random) * 1_000 / perSecond) {
     addCall(arrivals, 1_000, now);
     wasSurge ||= arrivals.isSurge;
     if (!keepsUp || now - intervalAt < 100) continue;

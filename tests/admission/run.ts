@@ -245,7 +245,7 @@ class Stage {
 }
 
 /** Has a mean of 1. */
-function exponential(random: SeededRandom): number {
+export function exponential(random: SeededRandom): number {
   return -Math.log(1 - random.next());
 }
 

@@ -44,11 +44,12 @@ test(
   async () => {
     const seeds: number[] = [];
     for (let seed = 1; seed <= 90; seed++) {
+      if (seed === KNOWN_MISS.seed) continue;
       const scene = warmUpOf(seed);
       const comparison = { scene, on: await runScene(scene, true), off: await runScene(scene, false) };
       if (findBreaches(comparison).some(({ rule }) => rule === 1)) seeds.push(seed);
     }
-    assert.deepEqual(seeds.filter((seed) => seed !== KNOWN_MISS.seed), []);
+    assert.deepEqual(seeds, []);
     await assertShareOfOff(warmUpOf(KNOWN_MISS.seed), KNOWN_MISS.share);
   },
 );
