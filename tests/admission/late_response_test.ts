@@ -57,6 +57,16 @@ class Store {
     return isSilent;
   }
 
+  /** Lets a request time out that was sent just before its call's deadline, and then delivers its response. */
+  async expire(response: object): Promise<void> {
+    const request = this.#request();
+    await this.#clock.advance(TIMEOUT_MS - 10);
+    const permit = this.#send(request) ?? assert.fail();
+    await this.#clock.advance(10);
+    permit.settle(true, new TikvError("timeout", "No response"));
+    permit.settle(false, response);
+  }
+
   #request(): AdmissionRequest {
     const deadline = Deadline.after(this.#clock, TIMEOUT_MS);
     const environment = { clock: this.#clock, random: systemRandom };
@@ -64,8 +74,7 @@ class Store {
     return { command: RawGet, operation, attemptTimeoutMs: TIMEOUT_MS, priority: undefined, bytes: 0 };
   }
 
-  #send(): Permit | undefined {
-    const request = this.#request();
+  #send(request = this.#request()): Permit | undefined {
     const permit = this.#admission.lane("store", request).tryAcquire(request, this.#clock.now());
     if (permit !== undefined) permit.isInChannel = true;
     return permit;
@@ -90,6 +99,13 @@ test("a stall is forgotten after eight timeouts", async () => {
 
 test("a stall does not explain the timeouts of a surge", async () => {
   assert.equal(await (await afterStall(SERVED)).stall(SERVED, 4), true);
+});
+
+test("a stall still counts after the error of a request that had no time", async () => {
+  const store = await afterStall(SERVED);
+  await store.expire({ regionError: { message: "Deadline is exceeded" } });
+  await store.serve(1);
+  assert.equal(await store.stall(SERVED), false);
 });
 
 const KEY_ERROR = { abort: "Deadline is exceeded" };

@@ -79,9 +79,11 @@ class Stage {
     let pdAddresses: readonly string[] = [];
     const network = new MemoryNetwork({ clock: this.clock, random }, {
       latencyMs: ({ address, direction }) => {
-        const { kind, delayMs = 0 } = disturbance ?? {};
-        const isSlow = kind === "latency step" || (kind === "slow PD" && pdAddresses.includes(address));
-        const addedMs = isSlow ? delayMs * strengthAt(this.#scene, this.#now) : 0;
+        const { kind, delayMs = 0, isOnlyAfterStores = false } = disturbance ?? {};
+        const isPd = pdAddresses.includes(address);
+        const isSlow = kind === "latency step" || (kind === "slow PD" && isPd);
+        const share = !isOnlyAfterStores ? 1 : !isPd && direction === "reply" ? 2 : 0;
+        const addedMs = isSlow ? share * delayMs * strengthAt(this.#scene, this.#now) : 0;
         const ms = (roundTripMs * (1 + jitter * random.next()) + addedMs) / 2;
         return direction === "reply" ? this.#untilUnblocked(ms) : ms;
       },

@@ -75,10 +75,14 @@ export interface Disturbance {
   readonly slowdown: number;
   /** If set, the delay or the slowdown changes at this interval, to a random part of its full size. */
   readonly changesEveryMs?: number | undefined;
-  /** The least of those parts. */
+  /** The parts that it has in turn, instead of random ones. */
+  readonly strengths?: readonly number[];
+  /** The least of the random parts. */
   readonly minStrength?: number;
   /** How long a disturbance that changes takes to reach its full size. */
   readonly rampMs?: number;
+  /** Whether a latency step delays only the responses of the stores, as the benchmark's proxy does. */
+  readonly isOnlyAfterStores?: boolean;
 }
 
 export interface Scene {
@@ -254,7 +258,8 @@ export function strengthAt({ seed, disturbance }: Scene, at: number): number {
   if (disturbance === undefined || at < disturbance.from || at >= disturbance.to) return 0;
   if (disturbance.changesEveryMs === undefined) return 1;
   const period = Math.floor((at - disturbance.from) / disturbance.changesEveryMs);
-  const { from, minStrength = 0, rampMs = 0 } = disturbance;
+  const { from, strengths, minStrength = 0, rampMs = 0 } = disturbance;
+  if (strengths !== undefined) return strengths[period % strengths.length] ?? 0;
   const ramp = at < from + rampMs ? (at - from) / rampMs : 1;
   return ramp * (minStrength + (1 - minStrength) * new SeededRandom(seed * 1_009 + period).next());
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // A store or a link that keeps stalling for longer than the timeout. Sending less does not shorten a stall, and only the
-// late responses tell it from an overload.
+// pause before it and the late responses tell it from an overload.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +17,7 @@ const TIMEOUTS = 32;
 /** The least share of off in the scenes that still break rule 1; see "Where it falls short" in the manual. */
 const KNOWN_MISSES: Record<number, number> = {
   3: 0.3,
-  4: 0.08,
+  4: 0.85,
   6: 0.9,
   7: 0.8,
   8: 0.6,
@@ -56,6 +56,38 @@ test("recurring stalls do no lasting harm, except in the known scenes", SLOW, as
     );
   }
 });
+
+/** Transactions on a slow link that stalls at regular intervals, as in the benchmark. */
+function slowLinkOf(seed: number): Scene {
+  const draw = new Draw(seed * 7_919);
+  const timeoutMs = draw.log(800, 4_000);
+  const rate = draw.log(60, 160) * 1_000 / timeoutMs;
+  const to = 21 * timeoutMs;
+  const workload = draw.pick(["optimistic", "optimistic", "two regions"] as const);
+  const loads = [{ ...LOAD, workload, timeoutMs, from: 0, to, pace: { rate } }];
+  const period = draw.int(5, 8);
+  const strengths = Array.from(
+    { length: 3 * period },
+    (_, step) => step % period === period - 1 ? draw.between(0.75, 1) : draw.between(0.1, 0.24),
+  );
+  return {
+    ...sceneOf({ seed, capacity: rate * draw.log(8, 50), clients: [true], roundTripMs: 1, loads }),
+    hasRandomArrivals: draw.chance(0.5),
+    disturbance: {
+      ...{ kind: "latency step", isOnlyAfterStores: true, from: 2 * timeoutMs, to, slowdown: 1 },
+      ...{ delayMs: 1.5 * timeoutMs, changesEveryMs: timeoutMs / 2, strengths },
+    },
+  };
+}
+
+for (let seed = 1; seed <= 8; seed++) {
+  test(`the stalls of a slow link do no lasting harm to transactions (seed ${seed})`, SLOW, async () => {
+    const scene = slowLinkOf(seed);
+    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
+    const ratio = countOkInSecondHalf(on.calls, scene.to) / countOkInSecondHalf(off.calls, scene.to);
+    assert.ok(ratio >= 0.95, `${ratio}\n${describeComparison({ scene, on, off })}`);
+  });
+}
 
 const CALLS_PER_SECOND = 100;
 const TROUBLE_AT = 9;

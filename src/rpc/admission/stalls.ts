@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tells a *stall* from an overload by the responses that arrive after their timeout. A store that has stalled soon
-// serves those requests and then catches up. An overloaded one drops them, or responds later and later. See
-// `docs/contributing/admission.md`.
+// Tells a *stall* from an overload. A store that stalls stops responding before requests time out, serves them soon
+// afterwards, and then catches up. An overloaded one responds until they time out, and then drops them or responds
+// later and later. See `docs/contributing/admission.md`.
 
 import type { Budget } from "./budget.ts";
 import type { Sample } from "./flow.ts";
 import type { Attempt } from "./silence.ts";
-import { MEMORY_BUDGETS } from "./thresholds.ts";
+import { HEADROOM, MEMORY_BUDGETS } from "./thresholds.ts";
 
 type Request = Sample & Attempt;
 
@@ -19,7 +19,10 @@ interface LateResponse {
 export class Stalls {
   /** A request that has timed out and has had no response. It stands for all, so that only one response is decoded. */
   overdue: Request | undefined;
+  /** Whether the timeouts since the last response began with a pause in the responses. */
+  hasPaused = false;
   readonly #budget: Budget;
+  #timedOutAt = -Infinity;
   /** When a late response last showed a stall, and when one last showed that the store is behind. */
   #stalledAt = -Infinity;
   #behindAt = -Infinity;
@@ -34,8 +37,12 @@ export class Stalls {
   }
 
   onTimeout(request: Request, now: number): void {
+    const { flow: { servedAt, latencyMs }, sentAt } = request;
+    if (this.#timedOutAt <= servedAt) this.hasPaused = now - Math.max(servedAt, sentAt) > latencyMs * PAUSE;
+    this.#timedOutAt = now;
     if (this.overdue !== undefined && now > tooLateAt(this.overdue)) this.#onBehind(tooLateAt(this.overdue));
-    this.overdue ??= request;
+    // A request that was sent just before its call's deadline also expires in an idle store.
+    if (now - sentAt >= this.#budget.ms / HEADROOM) this.overdue ??= request;
   }
 
   /** Records the response to the `overdue` request. */
@@ -61,4 +68,6 @@ function tooLateAt({ sentAt, timeoutMs }: Request): number {
   return sentAt + timeoutMs * MAX_STALL_TIMEOUTS;
 }
 
+/** The shortest pause, as a part of the latency before it. */
+const PAUSE = 1 / 2;
 const MAX_STALL_TIMEOUTS = 3;

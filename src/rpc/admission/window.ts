@@ -183,7 +183,10 @@ export class Window {
       // The peaks of the stalls must not hide the queue of a later overload.
       return sample.flow.forgetPeaks();
     }
-    if (this.#hasQueue) this.#lag.onTimeout(this.#estimator.inFlight);
+    // `#hasQueue` is from before the pause, and says nothing about its cause.
+    if (this.#hasQueue && !(this.stalls.hasPaused && this.#mayStall())) {
+      this.#lag.onTimeout(this.#estimator.inFlight);
+    }
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
       sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
@@ -200,8 +203,7 @@ export class Window {
   /** Records the response to the overdue request of `stalls`. The first stall shows itself as a silence. */
   onLateResponse(sample: Sample & Attempt, isServed: boolean, now: number): void {
     const isStalled = this.state === "silent" || this.stalls.explain(sample, now);
-    const mayBeStall = isStalled && this.#limit === undefined && this.#isUsual();
-    this.stalls.onLateResponse({ isServed, mayBeStall }, now);
+    this.stalls.onLateResponse({ isServed, mayBeStall: isStalled && this.#mayStall() }, now);
   }
 
   /** Adapts to new estimates. */
@@ -376,6 +378,11 @@ export class Window {
   /** A load that the store has sustained is not held back, because a rise in latency then has another cause. */
   #isUsual(): boolean {
     return !this.#isLivelocked && !this.#lag.isFallingBehind && !this.#estimator.arrivals.isSurge;
+  }
+
+  /** Whether timeouts can be those of a stall. Otherwise, this client's load or its limit may explain what follows. */
+  #mayStall(): boolean {
+    return this.#limit === undefined && this.#isUsual();
   }
 
   /**
