@@ -57,15 +57,13 @@ async function goodputOf(scene: Scene): Promise<number> {
   return countOkInSecondHalf(calls, scene.to) / (scene.capacity * scene.to / 2_000);
 }
 
-/** The least goodput of the scene that misses rule 4; see "A store that slows down" in the manual. */
-const SLOWDOWN_MISSES: Record<number, number> = { 10: 0.3 };
 /** Scenes that collapse if a response that is far too late ends a limit. */
 const FRAGILE_JOINS = [125, 1013, 1063];
 
 for (let seed = 1; seed <= 12; seed++) {
   test(`a store that slows down keeps serving reads (seed ${seed})`, SLOW, async () => {
     const goodput = await goodputOf(slowdownOf(seed));
-    assert.ok(goodput >= (SLOWDOWN_MISSES[seed] ?? 0.8), `goodput is ${goodput}`);
+    assert.ok(goodput >= 0.8, `goodput is ${goodput}`);
   });
 }
 

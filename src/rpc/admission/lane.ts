@@ -152,7 +152,8 @@ export class Lane implements Outlet<WaitingRequest> {
   settle(permit: Permit, isError: boolean, outcome: unknown, now: number = this.#deps.clock.now()): void {
     if (canWaitForLock(permit.command)) this.#lockRequests--;
     if (!permit.flow.isStraggler(permit)) this.estimator.onEnded(permit);
-    if (now >= permit.expiresAt && permit.work !== undefined && !permit.command.cost.endsLocks) {
+    const hasExpired = now >= permit.expiresAt && !permit.command.cost.endsLocks;
+    if (hasExpired && permit.work !== undefined && !this.window.isStalled(permit, now)) {
       this.#livelock.onExpired(permit.work, this.estimator);
     }
     if (!isError) {

@@ -21,8 +21,8 @@ export class Livelock {
     { latencyMs, arrivals }: Estimator,
   ): void {
     if (deadline === undefined || deadline.startedAt < this.#succeededAt) return;
-    // Under a usual load, or if a single request needs more than the timeout, the store is likelier to be only slow.
-    if (!arrivals.isSurge || (roundTrips < 2 && latencyMs > timeoutMs)) return;
+    // A first request also times out if the store is only slow. That is likelier under a usual load, or above the timeout.
+    if (roundTrips < 2 && (!arrivals.isSurge || latencyMs > timeoutMs)) return;
     // A slow link would have delayed its timestamp as much.
     if (elsewhereMs > latencyMs / 2 || latencyMs * roundTrips * HEADROOM < timeoutMs) return;
     this.#timeouts++;

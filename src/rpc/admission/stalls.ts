@@ -36,12 +36,14 @@ export class Stalls {
     return this.#isRecent(this.#stalledAt, now) && now - flow.servedAt < timeoutMs * MAX_STALL_TIMEOUTS;
   }
 
-  onTimeout(request: Request, now: number): void {
-    const { flow: { servedAt, latencyMs }, sentAt } = request;
-    if (this.#timedOutAt <= servedAt) this.hasPaused = now - Math.max(servedAt, sentAt) > latencyMs * PAUSE;
+  /** @param respondedAt that of the whole lane, because an overload can starve one of its flows */
+  onTimeout(request: Request, respondedAt: number, now: number): void {
+    const { flow, sentAt } = request;
+    const pauseMs = now - Math.max(respondedAt, sentAt);
+    if (this.#timedOutAt <= respondedAt) this.hasPaused = pauseMs > flow.latencyMs * PAUSE;
     this.#timedOutAt = now;
     if (this.overdue !== undefined && now > tooLateAt(this.overdue)) this.#onBehind(tooLateAt(this.overdue));
-    // A request that was sent just before its call's deadline also expires in an idle store.
+    // A request that was sent just before its call's deadline can also expire in an idle store.
     if (now - sentAt >= this.#budget.ms / HEADROOM) this.overdue ??= request;
   }
 

@@ -178,15 +178,14 @@ export class Window {
     if (this.state !== "open") this.#formerLoad.onOverload(sample.timeoutMs, now);
     this.#plateau.interrupt(now);
     this.#limit?.onTimeout(sample.sentAt);
-    this.stalls.onTimeout(sample, now);
+    this.stalls.onTimeout(sample, this.#estimator.respondedAt, now);
     if (this.state === "open" && this.#isUsual() && this.stalls.explain(sample, now)) {
       // The peaks of the stalls must not hide the queue of a later overload.
       return sample.flow.forgetPeaks();
     }
-    // `#hasQueue` is from before the pause, and says nothing about its cause.
-    if (this.#hasQueue && !(this.stalls.hasPaused && this.#mayStall())) {
-      this.#lag.onTimeout(this.#estimator.inFlight);
-    }
+    // `#hasQueue` says nothing about a pause that follows it. In a silence, an earlier stall does not count.
+    const isPaused = this.stalls.hasPaused && this.#mayStall();
+    if (this.#hasQueue && !isPaused) this.#lag.onTimeout(this.#estimator.inFlight);
     // A silence outlasts its cause by a round trip, which a short hiccup on a distant link does not justify.
     const isHiccup = this.state === "open" &&
       sample.flow.waitedMs(now) < this.#estimator.distanceMs() * HICCUP_ROUND_TRIPS;
@@ -200,10 +199,15 @@ export class Window {
     this.#queueAt = now;
   }
 
+  /** Whether a pause or an earlier stall explains the timeout of a request. */
+  isStalled(request: Sample & Attempt, now: number): boolean {
+    return this.#mayStall() && (this.stalls.hasPaused || this.stalls.explain(request, now));
+  }
+
   /** Records the response to the overdue request of `stalls`. The first stall shows itself as a silence. */
   onLateResponse(sample: Sample & Attempt, isServed: boolean, now: number): void {
-    const isStalled = this.state === "silent" || this.stalls.explain(sample, now);
-    this.stalls.onLateResponse({ isServed, mayBeStall: isStalled && this.#mayStall() }, now);
+    const mayBeStall = this.#mayStall() && (this.state === "silent" || this.stalls.explain(sample, now));
+    this.stalls.onLateResponse({ isServed, mayBeStall }, now);
   }
 
   /** Adapts to new estimates. */
