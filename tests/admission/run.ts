@@ -82,8 +82,11 @@ class Stage {
         const { kind, delayMs = 0, isOnlyAfterStores = false } = disturbance ?? {};
         const isPd = pdAddresses.includes(address);
         const isSlow = kind === "latency step" || (kind === "slow PD" && isPd);
-        const share = !isOnlyAfterStores ? 1 : !isPd && direction === "reply" ? 2 : 0;
-        const addedMs = isSlow ? share * delayMs * strengthAt(this.#scene, this.#now) : 0;
+        const isFromStore = !isPd && direction === "reply";
+        const isDelayed = isSlow && (isFromStore || !isOnlyAfterStores);
+        // Each direction gets half of the round trip, so a delay of only one counts twice.
+        const fullMs = isOnlyAfterStores ? 2 * delayMs : delayMs;
+        const addedMs = isDelayed ? fullMs * strengthAt(this.#scene, this.#now) : 0;
         const ms = (roundTripMs * (1 + jitter * random.next()) + addedMs) / 2;
         return direction === "reply" ? this.#untilUnblocked(ms) : ms;
       },
