@@ -18,7 +18,6 @@ const TIMEOUTS = 32;
 const KNOWN_MISSES: Record<number, number> = {
   3: 0.3,
   4: 0.85,
-  6: 0.9,
   7: 0.8,
   8: 0.6,
   12: 0.1,
@@ -45,16 +44,15 @@ function stallsOf(seed: number): Scene {
   };
 }
 
+/** Compares the calls that succeed in the second half of a scene with those that do when admission control is off. */
+async function assertShareOfOff(scene: Scene, leastShare = 0.95): Promise<void> {
+  const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
+  const share = countOkInSecondHalf(on.calls, scene.to) / countOkInSecondHalf(off.calls, scene.to);
+  assert.ok(share >= leastShare, `${share}\n${describeComparison({ scene, on, off })}`);
+}
+
 test("recurring stalls do no lasting harm, except in the known scenes", SLOW, async () => {
-  for (let seed = 1; seed <= 16; seed++) {
-    const scene = stallsOf(seed);
-    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
-    const ratio = countOkInSecondHalf(on.calls, scene.to) / countOkInSecondHalf(off.calls, scene.to);
-    assert.ok(
-      ratio >= (KNOWN_MISSES[seed] ?? 0.95),
-      `${ratio}\n${describeComparison({ scene, on, off })}`,
-    );
-  }
+  for (let seed = 1; seed <= 16; seed++) await assertShareOfOff(stallsOf(seed), KNOWN_MISSES[seed]);
 });
 
 /** Transactions on a slow link that stalls at regular intervals, as in the benchmark. */
@@ -82,10 +80,7 @@ function slowLinkOf(seed: number): Scene {
 
 for (let seed = 1; seed <= 8; seed++) {
   test(`the stalls of a slow link do no lasting harm to transactions (seed ${seed})`, SLOW, async () => {
-    const scene = slowLinkOf(seed);
-    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
-    const ratio = countOkInSecondHalf(on.calls, scene.to) / countOkInSecondHalf(off.calls, scene.to);
-    assert.ok(ratio >= 0.95, `${ratio}\n${describeComparison({ scene, on, off })}`);
+    await assertShareOfOff(slowLinkOf(seed));
   });
 }
 

@@ -169,7 +169,10 @@ export class Lane implements Outlet<WaitingRequest> {
   onLateResponse(permit: Permit, response: unknown): void {
     // TiKV reports some expired reads as an error string or a key error.
     const isSuccess = isServed(permit.command, response) && firstErrorOf(response) === undefined;
-    this.window.onLateResponse(permit, isSuccess, this.#deps.clock.now());
+    const now = this.#deps.clock.now();
+    if (!this.window.onLateResponse(permit, isSuccess, now)) return;
+    this.queue.forgetRejections();
+    if (this.queue.length > 0) this.queue.dispatch(now);
   }
 
   get windowSize(): number | undefined {

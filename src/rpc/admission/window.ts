@@ -10,6 +10,7 @@ import type { Estimator } from "./estimator.ts";
 import type { Sample } from "./flow.ts";
 import { FormerLoad } from "./former_load.ts";
 import { Lag } from "./lag.ts";
+import type { Permit } from "./lane_request.ts";
 import { Limit, MAX_TARGET_MS } from "./limit.ts";
 import { OtherLane } from "./other_lane.ts";
 import { Plateau } from "./plateau.ts";
@@ -204,10 +205,18 @@ export class Window {
     return this.#mayStall() && (this.stalls.hasPaused || this.stalls.explain(request, now));
   }
 
-  /** Records the response to the overdue request of `stalls`. The first stall shows itself as a silence. */
-  onLateResponse(sample: Sample & Attempt, isServed: boolean, now: number): void {
-    const mayBeStall = this.#mayStall() && (this.state === "silent" || this.stalls.explain(sample, now));
+  /**
+   * Records the response to the overdue request of `stalls`. The first stall shows itself as a silence, which it can end.
+   * Returns the same as `onResponse()`.
+   */
+  onLateResponse(request: Permit, isServed: boolean, now: number): boolean {
+    const mayBeStall = this.#mayStall() && (this.state === "silent" || this.stalls.explain(request, now));
     this.stalls.onLateResponse({ isServed, mayBeStall }, now);
+    // A call that has outlasted the stall has time to wait for a probe.
+    if (!mayBeStall || now < request.expiresAt) return false;
+    // Behind a queue, the backlog of the silence would renew an overload.
+    const wasOnlyPaused = this.stalls.hasPaused && !this.#hasQueue;
+    return wasOnlyPaused && this.stalls.explain(request, now) && this.onResponse(request, now);
   }
 
   /** Adapts to new estimates. */
