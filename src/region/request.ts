@@ -106,7 +106,7 @@ export interface ConsumedUnits extends RequestUnits {
 
 export interface SenderOptions {
   readonly client: Pick<StoreClient, "call" | "closeAddress">;
-  readonly admission?: Pick<Admission, "lane"> | undefined;
+  readonly admission?: Pick<Admission, "lane" | "hasRoom"> | undefined;
   readonly regions: Pick<
     RegionCache,
     "insert" | "invalidate" | "noteStaleEpoch" | "updateLeader" | "updateBuckets" | "keepContext"
@@ -228,7 +228,7 @@ async function sendAfterWait<I, O>(
   { lane, request }: { readonly lane: Lane; readonly request: AdmissionRequest },
 ): Promise<O> {
   const { request: { sentAt: queuedAt }, operation } = args;
-  const permit = await lane.wait(request, queuedAt);
+  const permit = await lane.wait(request, queuedAt, spareReplicaCheck(options, args));
   const now = options.settings.environment.clock.now();
   operation.times?.addStep("turn", now - queuedAt);
   refreshBody(args.request);
@@ -238,6 +238,18 @@ async function sendAfterWait<I, O>(
     throw lane.error({ request }, "timeout", "the call has ended");
   }
   return await sendWithPermit(options, args, { now, body: encodeBody(args.request), permit });
+}
+
+/** Returns undefined unless another replica could serve the request. */
+function spareReplicaCheck<I, O>(
+  { admission }: SenderOptions,
+  { region, peer, request }: RegionAttempt<I, O>,
+): (() => boolean) | undefined {
+  if (request.command.mayReadReplica !== true || region.peerCount === 1) return undefined;
+  return () =>
+    region.peers.some(({ store }) =>
+      store !== peer.store && store.liveness === "reachable" && admission?.hasRoom(store.address) === true
+    );
 }
 
 function sendWithPermit<I, O>(

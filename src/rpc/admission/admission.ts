@@ -47,6 +47,7 @@ export class Admission {
       fixedCallers,
       onTransaction: () => this.starts.onAdmitted(),
       onReadOnlyTransaction: () => this.#routing.onReadOnlyTransaction(),
+      hasReadOnlyTransactions: (budgetMs) => this.#routing.hasReadOnlyTransactions(budgetMs),
       succeededTransactions: () => this.starts.successes,
       isCleanupUrgent: () => this.isCleanupUrgent?.() === true,
       isProcessBehind: () => this.callQueue.isBehind,
@@ -96,6 +97,13 @@ export class Admission {
       isHeld = false;
       permit?.release();
     };
+  }
+
+  /** Whether a store can be expected to serve more requests in time. */
+  hasRoom(address: string): boolean {
+    return Object.values(this.#stores.get(address) ?? {}).every((lane) =>
+      !lane.isShedding && lane.window.state !== "silent"
+    );
   }
 
   /** Drops what was learned about an idle store. */

@@ -23,6 +23,7 @@ import { Lateness } from "./lateness.ts";
 import { Livelock } from "./livelock.ts";
 import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
 import { isRerouted } from "./read_routing.ts";
+import { limitWait } from "./replica_wait.ts";
 import { RequestBudgets } from "./request_budgets.ts";
 import { mayBeLonger, type ShortCalls } from "./short_calls.ts";
 import type { Attempt } from "./silence.ts";
@@ -39,6 +40,8 @@ export interface LaneDeps extends QueueDeps {
   readonly onTransaction: () => void;
   /** Called when a transaction ends after it has only read. */
   readonly onReadOnlyTransaction: () => void;
+  /** See `ReadRouting`. */
+  readonly hasReadOnlyTransactions: (budgetMs: number) => boolean;
   /** How many `client.transaction()` calls have succeeded, on any store. */
   readonly succeededTransactions: () => number;
   /** Whether so many background tasks are pending that the client may soon skip new ones. */
@@ -125,15 +128,20 @@ export class Lane implements Outlet<WaitingRequest> {
     return maySend ? this.#admit(request, attempt, now) : undefined;
   }
 
-  /** Resolves to a permit, or to the error of a request that was not sent. */
-  wait(request: AdmissionRequest, now: number): Promise<Permit | TikvError> {
+  /**
+   * Resolves to a permit, or to the error of a request that was not sent.
+   * @param hasSpareReplica for a read that other stores can serve, whether one of them has room
+   */
+  wait(request: AdmissionRequest, now: number, hasSpareReplica?: () => boolean): Promise<Permit | TikvError> {
     return new Promise((resolve) => {
       const waiter = new WaitingRequest(this, request, this.#attemptOf(request), now);
-      const { maxWaitMs, operation: { work } } = request;
-      const timer = maxWaitMs === undefined
-        ? undefined
-        : this.#deps.clock.timer(maxWaitMs, () =>
-          this.queue.cancel(waiter, "timeout", "its turn did not come in time"));
+      const { work } = request.operation;
+      const timer = limitWait(waiter, {
+        clock: this.#deps.clock,
+        queue: this.queue,
+        shouldLeave: hasSpareReplica &&
+          (() => this.isShedding && this.#mayOnlyRead(work) && hasSpareReplica()),
+      });
       if (this.queue.length === 0) this.#startBacklog();
       this.#countExcess(now);
       // A rollback also follows a transaction that this queue has rejected.
@@ -297,6 +305,11 @@ export class Lane implements Outlet<WaitingRequest> {
   get #alternatives(): number {
     const { queue } = this;
     return Math.max(0, queue.length - queue.cleanup - 1) + this.#deps.waitingBefore(this);
+  }
+
+  /** A transaction that writes would return from a follower, and go before the new calls. */
+  #mayOnlyRead({ isTransaction }: Work): boolean {
+    return !isTransaction || this.#deps.hasReadOnlyTransactions(this.window.budget.ms);
   }
 
   #startBacklog(): void {

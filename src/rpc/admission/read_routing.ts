@@ -30,18 +30,22 @@ export class ReadRouting {
     this.#readOnlyAt = this.#clock.now();
   }
 
+  /** Whether a transaction has recently ended after it had only read. */
+  hasReadOnlyTransactions(budgetMs: number): boolean {
+    return this.#clock.now() - this.#readOnlyAt <= budgetMs * MEMORY_BUDGETS;
+  }
+
   /** Whether the reads of transactions avoid this lane, and take that of the store's other reads. */
   avoids({ estimator, window, isIdle, other }: WriteLane): boolean {
     if (!estimator.hasFastReads || isIdle || other === undefined) return false;
     const { state, budget } = window;
     // A silence already spares the reads, and their responses keep its limit in place.
     if (state === "open" || state === "silent") return false;
-    const now = this.#clock.now();
     // If every transaction writes, the excess would only read and run its callbacks in vain.
-    if (now - this.#readOnlyAt > budget.ms * MEMORY_BUDGETS) return false;
+    if (!this.hasReadOnlyTransactions(budget.ms)) return false;
     // The rerouted reads may have caused a queue of their own. A longer pause would reject them after each slow batch.
     const { respondedAt, latencyMs } = other.estimator;
-    return now - respondedAt > latencyMs || estimator.isBypassedBy(latencyMs, budget.ms);
+    return this.#clock.now() - respondedAt > latencyMs || estimator.isBypassedBy(latencyMs, budget.ms);
   }
 }
 

@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+// Ends the wait of a read that another replica can serve. Its error is a `timeout`, on which the caller tries the next
+// replica, as it does after an attempt that was sent. See `docs/contributing/admission.md`.
+
+import type { Clock, Timer } from "../../async/time/clock.ts";
+import type { WaitingRequest } from "./lane_request.ts";
+import type { AdmissionQueue } from "./queue.ts";
+
+export interface ReplicaWaitOptions {
+  readonly clock: Clock;
+  readonly queue: AdmissionQueue<WaitingRequest>;
+  /** Whether the waiter may be rejected here, and another replica has room. It is undefined if there is no other. */
+  readonly shouldLeave: (() => boolean) | undefined;
+}
+
+/** Returns what to cancel when the waiter has had its turn. */
+export function limitWait(
+  waiter: WaitingRequest,
+  { clock, queue, shouldLeave }: ReplicaWaitOptions,
+): Timer | undefined {
+  const { maxWaitMs, attemptTimeoutMs } = waiter.request;
+  const leave = (): void => queue.cancel(waiter, "timeout", "its turn did not come in time");
+  if (maxWaitMs !== undefined) return clock.timer(maxWaitMs, leave);
+  if (shouldLeave === undefined) return undefined;
+  const nextTimer = (): Timer | undefined =>
+    clock.now() + attemptTimeoutMs < waiter.expiresAt ? clock.timer(attemptTimeoutMs, check) : undefined;
+  const check = (): void => {
+    if (!shouldLeave()) {
+      timer = nextTimer();
+      return;
+    }
+    // The queue would otherwise stop shedding, and every read would wait until it was almost late.
+    queue.countExcess(waiter.expiresAt - waiter.startedAt, clock.now());
+    leave();
+  };
+  let timer = nextTimer();
+  return timer && { cancel: () => timer?.cancel() };
+}
