@@ -97,7 +97,7 @@ export class RegionCall<I, O> {
   #attempts = 0;
 
   constructor(options: SenderOptions, args: RegionCallArgs<I, O>, outages: Outages) {
-    const { settings, stores } = options;
+    const { settings, stores, admission } = options;
     const { clock, random } = settings.environment;
     this.#options = options;
     this.#args = args;
@@ -109,6 +109,7 @@ export class RegionCall<I, O> {
       allowForwarding: settings.allowForwarding === true,
       route: isRead ? args.request.options.route : undefined,
       isSlow: (store) => stores.isSlow(store),
+      hasRoom: isRead && admission !== undefined ? (store) => admission.hasRoom(store.address) : undefined,
       now: () => clock.now(),
     });
   }

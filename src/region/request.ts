@@ -240,15 +240,17 @@ async function sendAfterWait<I, O>(
   return await sendWithPermit(options, args, { now, body: encodeBody(args.request), permit });
 }
 
-/** Returns undefined unless another replica could serve the request. */
+/** Returns undefined unless a follower could serve this request to a leader. */
 function spareReplicaCheck<I, O>(
   { admission }: SenderOptions,
   { region, peer, request }: RegionAttempt<I, O>,
 ): (() => boolean) | undefined {
-  if (request.command.mayReadReplica !== true || region.peerCount === 1) return undefined;
+  const isForLeader = peer.store === region.leader.store;
+  if (request.command.mayReadReplica !== true || !isForLeader || region.peerCount === 1) return undefined;
   return () =>
-    region.peers.some(({ store }) =>
-      store !== peer.store && store.liveness === "reachable" && admission?.hasRoom(store.address) === true
+    region.peers.some(({ store, role }) =>
+      store !== peer.store && role !== "learner" && store.liveness === "reachable" &&
+      admission?.hasRoom(store.address) === true
     );
 }
 

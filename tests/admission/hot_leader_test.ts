@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withVirtualCluster } from "../helpers/virtual_cluster.ts";
-import { countOkInSecondHalf, medianLatency } from "./contract.ts";
+import { countOk, countOkInSecondHalf, medianLatency } from "./contract.ts";
 import { DEFAULT_TIMEOUT_MS, LOAD, sceneOf } from "./one_store.ts";
 import { assertShareOfOff } from "./oracle.ts";
 import { runScene } from "./run.ts";
@@ -39,6 +39,27 @@ for (let seed = 1; seed <= SEEDS; seed++) {
     const pace = { rate: scene.capacity * draw.log(0.02, 0.1) };
     const longer = { ...scene.loads[0] ?? assert.fail(), workload, pace };
     await assertShareOfOff({ ...scene, loads: [...scene.loads, longer] }, 0.95);
+  });
+
+  test(`the calls of the followers' own regions still succeed (seed ${seed})`, SLOW, async () => {
+    const scene = hotLeaderOf(seed, [2.5, 4]);
+    const draw = new Draw(seed * 104_729);
+    const workload = draw.pick(["raw get", "raw put", "optimistic"]);
+    const pace = { rate: scene.capacity * draw.between(0.1, 0.2) };
+    const own = [1, 2].map((region) => ({
+      ...LOAD,
+      workload,
+      region,
+      timeoutMs: 1_500,
+      from: 0,
+      to: scene.to,
+      pace,
+    }));
+    const loads = [...scene.loads.map((load) => ({ ...load, client: 0 })), ...own];
+    const { calls } = await runScene({ ...scene, loads }, true);
+    const ownCalls = calls.filter(({ store }) => store > 0);
+    assert.ok(ownCalls.length > 0);
+    assert.equal(countOk(ownCalls), ownCalls.length);
   });
 
   test(`the excess of a leader does not make its followers collapse (seed ${seed})`, SLOW, async () => {

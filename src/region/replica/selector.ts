@@ -122,6 +122,8 @@ export interface SelectorOptions {
   /** Defaults to the leader. */
   readonly route?: ReadRoute | undefined;
   readonly isSlow: (store: CachedStore) => boolean;
+  /** For a read, whether admission control finds no queue in a store. */
+  readonly hasRoom?: ((store: CachedStore) => boolean) | undefined;
   /** Returns the current time, to compute a store's remaining estimated wait. */
   readonly now: () => number;
 }
@@ -335,14 +337,16 @@ export class ReplicaSelector {
     return undefined;
   }
 
-  // Picks a peer to query for the current leader. Prefers voters, and chooses at random to spread the load.
+  // Picks a peer to query for the current leader. Prefers voters, then those with room, and chooses at random to spread the load.
   #pickFollower(): Replica | undefined {
     const candidatePeers = this.#replicas.filter((replica) =>
       replica.attempts === 0 && !replica.isNotLeader && !isStale(replica.peer) &&
       replica.peer.store.liveness !== "unreachable"
     );
     const voters = candidatePeers.filter((replica) => replica.peer.role !== "learner");
-    return pickRandom(voters.length > 0 ? voters : candidatePeers, this.#options.random);
+    const { hasRoom, random } = this.#options;
+    const spare = voters.filter((replica) => hasRoom?.(replica.peer.store));
+    return pickRandom([spare, voters].find(({ length }) => length > 0) ?? candidatePeers, random);
   }
 
   // Prefers the proxy that last worked.

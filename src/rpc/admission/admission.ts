@@ -11,6 +11,7 @@ import { Lane, type LaneDeps } from "./lane.ts";
 import type { AdmissionRequest } from "./lane_request.ts";
 import type { QueueDeps } from "./queue.ts";
 import { ReadRouting } from "./read_routing.ts";
+import { hasRoom } from "./replica_wait.ts";
 import { StartQueue } from "./start_queue.ts";
 
 export class Admission {
@@ -99,11 +100,12 @@ export class Admission {
     };
   }
 
-  /** Whether a store can be expected to serve more requests in time. */
+  /** Whether a store can serve another request without a queue, so that its own calls are not delayed. */
   hasRoom(address: string): boolean {
-    return Object.values(this.#stores.get(address) ?? {}).every((lane) =>
-      !lane.isShedding && lane.window.state !== "silent"
-    );
+    const lanes = this.#stores.get(address);
+    if (lanes === undefined) return true;
+    const budgetMs = Math.min(lanes.reads.window.budget.ms, lanes.writes.window.budget.ms);
+    return hasRoom(lanes.reads, budgetMs) && hasRoom(lanes.writes, budgetMs);
   }
 
   /** Drops what was learned about an idle store. */

@@ -3,13 +3,16 @@
 // replica, as it does after an attempt that was sent. See `docs/contributing/admission.md`.
 
 import type { Clock, Timer } from "../../async/time/clock.ts";
+import type { Estimator } from "./estimator.ts";
 import type { WaitingRequest } from "./lane_request.ts";
 import type { AdmissionQueue } from "./queue.ts";
+import { isQueued } from "./thresholds.ts";
+import type { Window } from "./window.ts";
 
 export interface ReplicaWaitOptions {
   readonly clock: Clock;
   readonly queue: AdmissionQueue<WaitingRequest>;
-  /** Whether the waiter may be rejected here, and another replica has room. It is undefined if there is no other. */
+  /** Whether the waiter may be rejected here, and a follower has room. It is undefined if there is no other. */
   readonly shouldLeave: (() => boolean) | undefined;
 }
 
@@ -35,4 +38,18 @@ export function limitWait(
   };
   let timer = nextTimer();
   return timer && { cancel: () => timer?.cancel() };
+}
+
+/** What `hasRoom()` needs of a lane. */
+interface FollowerLane {
+  readonly estimator: Estimator;
+  readonly window: Window;
+  readonly queue: { readonly length: number };
+}
+
+/** Whether one more request would find no queue. An idle lane has room, because only a request can update its estimates. */
+export function hasRoom({ estimator, window, queue }: FollowerLane, budgetMs: number): boolean {
+  if (queue.length > 0 || window.state === "silent") return false;
+  const { inFlight, expectedMs, floorMs } = estimator;
+  return inFlight === 0 || !isQueued(expectedMs, floorMs, budgetMs);
 }
