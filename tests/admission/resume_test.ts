@@ -1,13 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // A store that stays slow after a stall. Calls that waited for the response to a probe would have too little time left.
 
-import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countOk } from "./contract.ts";
 import { LOAD, sceneOf } from "./one_store.ts";
-import { runScene } from "./run.ts";
+import { assertShareOfOff } from "./oracle.ts";
 import { Draw, type Scene } from "./scene.ts";
-import { describeComparison } from "./timeline.ts";
 
 const SLOW = { timeout: 300_000 };
 const SEEDS = 8;
@@ -36,9 +33,6 @@ function slowAfterStallOf(seed: number): Scene {
 
 for (let seed = 1; seed <= SEEDS; seed++) {
   test(`calls succeed as soon as a stall gives way to a high latency (seed ${seed})`, SLOW, async () => {
-    const scene = slowAfterStallOf(seed);
-    const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
-    const ratio = countOk(on.calls) / countOk(off.calls);
-    assert.ok(ratio >= (KNOWN_MISSES[seed] ?? 0.95), `${ratio}\n${describeComparison({ scene, on, off })}`);
+    await assertShareOfOff(slowAfterStallOf(seed), KNOWN_MISSES[seed] ?? 0.95);
   });
 }

@@ -45,14 +45,14 @@ function stallsOf(seed: number): Scene {
 }
 
 /** Compares the calls that succeed in the second half of a scene with those that do when admission control is off. */
-async function assertShareOfOff(scene: Scene, leastShare = 0.95): Promise<void> {
+async function assertLastingShareOfOff(scene: Scene, leastShare = 0.95): Promise<void> {
   const [on, off] = [await runScene(scene, true), await runScene(scene, false)];
   const share = countOkInSecondHalf(on.calls, scene.to) / countOkInSecondHalf(off.calls, scene.to);
   assert.ok(share >= leastShare, `${share}\n${describeComparison({ scene, on, off })}`);
 }
 
 test("recurring stalls do no lasting harm, except in the known scenes", SLOW, async () => {
-  for (let seed = 1; seed <= 16; seed++) await assertShareOfOff(stallsOf(seed), KNOWN_MISSES[seed]);
+  for (let seed = 1; seed <= 16; seed++) await assertLastingShareOfOff(stallsOf(seed), KNOWN_MISSES[seed]);
 });
 
 /** Transactions on a slow link that stalls at regular intervals, as in the benchmark. */
@@ -80,7 +80,7 @@ function slowLinkOf(seed: number): Scene {
 
 for (let seed = 1; seed <= 8; seed++) {
   test(`the stalls of a slow link do no lasting harm to transactions (seed ${seed})`, SLOW, async () => {
-    await assertShareOfOff(slowLinkOf(seed));
+    await assertLastingShareOfOff(slowLinkOf(seed));
   });
 }
 

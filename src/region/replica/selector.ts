@@ -337,7 +337,8 @@ export class ReplicaSelector {
     return undefined;
   }
 
-  // Picks a peer to query for the current leader. Prefers voters, then those with room, and chooses at random to spread the load.
+  // Picks a peer to query for the current leader, or to read from. Prefers voters, and among them those with
+  // room. Chooses at random to spread the load.
   #pickFollower(): Replica | undefined {
     const candidatePeers = this.#replicas.filter((replica) =>
       replica.attempts === 0 && !replica.isNotLeader && !isStale(replica.peer) &&
@@ -346,7 +347,7 @@ export class ReplicaSelector {
     const voters = candidatePeers.filter((replica) => replica.peer.role !== "learner");
     const { hasRoom, random } = this.#options;
     const spare = voters.filter((replica) => hasRoom?.(replica.peer.store));
-    return pickRandom([spare, voters].find(({ length }) => length > 0) ?? candidatePeers, random);
+    return pickRandom(spare, random) ?? pickRandom(voters, random) ?? pickRandom(candidatePeers, random);
   }
 
   // Prefers the proxy that last worked.

@@ -186,11 +186,11 @@ export class AdmissionQueue<W extends Waiter> implements Evictable {
   /** Records the rejection of a call, whether or not it has waited. */
   countRejection(timeoutMs: number, now: number): void {
     this.#rejected++;
-    this.countExcess(timeoutMs, now);
+    this.countOverflow(timeoutMs, now);
   }
 
   /** Records a call that the outlet has no room for. The `admission` event counts it only if it is rejected. */
-  countExcess(timeoutMs: number, now: number): void {
+  countOverflow(timeoutMs: number, now: number): void {
     this.totalRejections++;
     const rejections = this.#rejections;
     rejections.count = this.demand(now) - this.length + 1;

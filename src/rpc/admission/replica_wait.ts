@@ -33,7 +33,7 @@ export function limitWait(
       return;
     }
     // The queue would otherwise stop shedding, and every read would wait until it was almost late.
-    queue.countExcess(waiter.expiresAt - waiter.startedAt, clock.now());
+    queue.countOverflow(waiter.expiresAt - waiter.startedAt, clock.now());
     leave();
   };
   let timer = nextTimer();
