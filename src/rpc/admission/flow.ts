@@ -93,6 +93,11 @@ export class Flow implements Measurement {
     return sequence <= this.#lastStraggler;
   }
 
+  /** Whether a request that ends now has overtaken most of those that were sent before it. */
+  hasSkippedQueue({ servedBefore, flowLoad }: Sample): boolean {
+    return 2 * (this.totalServed + 1 - servedBefore) < flowLoad;
+  }
+
   /** Ends a request that is not a straggler. */
   onEnded({ sequence }: Sample): void {
     this.inFlight--;

@@ -168,7 +168,7 @@ export class Lane implements Outlet<WaitingRequest> {
       this.estimator.respondedAt = now;
       // The whole backlog is sent now. If the newest calls went first, the oldest would time out behind them.
       if (this.window.onResponse(permit, now)) this.queue.forgetRejections();
-      if (isServed(permit.command, outcome)) this.#onServed(permit, now);
+      if (isServed(permit.command, outcome) && !hasFailedEarly(permit, outcome)) this.#onServed(permit, now);
       else permit.flow.onUnmeasured(permit, now);
     } else if (permit.isInChannel) this.#onError(permit, outcome, now);
     if (this.queue.length > 0) this.queue.dispatch(now);
@@ -432,4 +432,9 @@ function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): 
     readonly errors?: readonly unknown[];
   };
   return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
+}
+
+/** A read that meets a lock has usually waited like any other, but an invalid request has not. */
+function hasFailedEarly(permit: Permit, response: unknown): boolean {
+  return Boolean((response as { readonly error?: unknown }).error) && permit.flow.hasSkippedQueue(permit);
 }
