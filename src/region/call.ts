@@ -11,12 +11,13 @@
 //   unreachable store's epoch is incremented, so that every region skips it. A transactional read that timed
 //   out tries another replica immediately.
 // - When no replica is left, `STALE` is returned, and the region is reloaded unless a read merely timed out.
+// - If the region was replaced while an attempt waited for admission, it is not sent, and `STALE` is returned.
 // - Requests that find the same region without a leader share one probe; see `outages.ts`.
 //
 // Invariants:
 // - Only transactional reads may be served by a follower. Every resend sets `is_retry_request`.
 // - Retries never spin. A backoff separates consecutive attempts on one replica, follows
-//   `MAX_IMMEDIATE_RETRIES` attempts without one, and precedes `STALE` unless EpochNotMatch supplied new
+//   `MAX_IMMEDIATE_RETRIES` attempts without one, and precedes `STALE` unless the cache already has new
 //   regions.
 //
 // A write is undetermined when it may have been applied but no response confirms it. Reads never are. The
@@ -47,6 +48,7 @@ import { clearUndeterminedOnResponse, onUndeterminedProposal } from "./failure/u
 import { applyEffect, compareEpochs } from "./failure/effects.ts";
 import { type Region, unavailableReason } from "./cache/region.ts";
 import { isStale } from "./cache/store.ts";
+import { RegionReplacedError } from "./failure/replaced.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
 import {
   classify,
@@ -255,6 +257,15 @@ export class RegionCall<I, O> {
   }
 
   async #onFailure(target: ReplicaTarget, outcome: AttemptOutcome<O>): Promise<RetryDecision> {
+    if ("error" in outcome && outcome.error instanceof RegionReplacedError) {
+      return {
+        reason: "replaced",
+        next: "relocate",
+        cause: outcome.error,
+        backedOff: false,
+        hasRegions: true,
+      };
+    }
     const durationMs = this.#elapsedSinceSendMs();
     target.replica.attemptedMs += durationMs;
     this.#args.operation.addFailure({

@@ -33,6 +33,7 @@ import type { StoreCache } from "./cache/stores.ts";
 import { serverAttributes } from "../observe/tracer.ts";
 import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
 import { errorFieldName } from "./failure/region_error.ts";
+import { isReplaced, RegionReplacedError } from "./failure/replaced.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
 import { toStoreSpan } from "./store_time.ts";
 
@@ -109,7 +110,7 @@ export interface SenderOptions {
   readonly admission?: Pick<Admission, "lane" | "hasRoom"> | undefined;
   readonly regions: Pick<
     RegionCache,
-    "insert" | "invalidate" | "noteStaleEpoch" | "updateLeader" | "updateBuckets" | "keepContext"
+    "peek" | "insert" | "invalidate" | "noteStaleEpoch" | "updateLeader" | "updateBuckets" | "keepContext"
   >;
   readonly stores: Pick<
     StoreCache,
@@ -227,7 +228,7 @@ async function sendAfterWait<I, O>(
   args: RegionAttempt<I, O>,
   { lane, request }: { readonly lane: Lane; readonly request: AdmissionRequest },
 ): Promise<O> {
-  const { request: { sentAt: queuedAt }, operation } = args;
+  const { region, request: { sentAt: queuedAt }, operation } = args;
   const permit = await lane.wait(request, queuedAt, spareReplicaCheck(options, args));
   const now = options.settings.environment.clock.now();
   operation.times?.addStep("turn", now - queuedAt);
@@ -236,6 +237,10 @@ async function sendAfterWait<I, O>(
   if (operation.deadline.isExpired()) {
     permit.release();
     throw lane.error({ request }, "timeout", "the call has ended");
+  }
+  if (isReplaced(region, options.regions)) {
+    permit.release();
+    throw RegionReplacedError.of(request.command.name, region);
   }
   return await sendWithPermit(options, args, { now, body: encodeBody(args.request), permit });
 }

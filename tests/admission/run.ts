@@ -135,6 +135,8 @@ class Stage {
     if (kind === "stalled PD") cluster.stallTso(to - from);
     else if (kind === "frozen store") cluster.network.setLink(address, "silent");
     else if (kind === "election") await cluster.dropLeader("0/");
+    else if (kind === "split") await cluster.split("0/5");
+    else if (kind === "leader transfer") await cluster.transferLeader("0/", cluster.stores()[1]?.id);
     for (let at = from; at < to; at += changesEveryMs) {
       const end = Math.min(at + changesEveryMs, to);
       const delay = { type: "delay", ms: delayMs * strengthAt(this.#scene, (at + end) / 2) } as const;

@@ -66,7 +66,8 @@ export const DISTURBANCES = [
 ] as const;
 
 export interface Disturbance {
-  readonly kind: typeof DISTURBANCES[number];
+  /** `drawScene()` draws only those of `DISTURBANCES`. */
+  readonly kind: typeof DISTURBANCES[number] | "split" | "leader transfer";
   readonly from: number;
   readonly to: number;
   /** The delay that it adds, if it has one. */
