@@ -8,7 +8,6 @@ import { type ErrorKind, TikvError } from "../../errors.ts";
 import type { EventOf } from "../../observe/events.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { KvBatchRollback } from "../commands/descriptors.ts";
-import { firstErrorOf } from "../commands/error_fields.ts";
 import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { Estimator } from "./estimator.ts";
 import { Excess } from "./excess.ts";
@@ -25,6 +24,7 @@ import { AdmissionQueue, type Outlet, type QueueDeps } from "./queue.ts";
 import { isRerouted } from "./read_routing.ts";
 import { limitWait } from "./replica_wait.ts";
 import { RequestBudgets } from "./request_budgets.ts";
+import { isMeasurable, isSuccess } from "./responses.ts";
 import { mayBeLonger, type ShortCalls } from "./short_calls.ts";
 import type { Attempt } from "./silence.ts";
 import { TransactionProfile } from "./transaction_profile.ts";
@@ -168,17 +168,15 @@ export class Lane implements Outlet<WaitingRequest> {
       this.estimator.respondedAt = now;
       // The whole backlog is sent now. If the newest calls went first, the oldest would time out behind them.
       if (this.window.onResponse(permit, now)) this.queue.forgetRejections();
-      if (isServed(permit.command, outcome) && !hasFailedEarly(permit, outcome)) this.#onServed(permit, now);
+      if (isMeasurable(permit, outcome)) this.#onServed(permit, now);
       else permit.flow.onUnmeasured(permit, now);
     } else if (permit.isInChannel) this.#onError(permit, outcome, now);
     if (this.queue.length > 0) this.queue.dispatch(now);
   }
 
   onLateResponse(permit: Permit, response: unknown): void {
-    // TiKV reports some expired reads as an error string or a key error.
-    const isSuccess = isServed(permit.command, response) && firstErrorOf(response) === undefined;
     const now = this.#deps.clock.now();
-    if (!this.window.onLateResponse(permit, isSuccess, now)) return;
+    if (!this.window.onLateResponse(permit, isSuccess(permit, response), now)) return;
     this.queue.forgetRejections();
     if (this.queue.length > 0) this.queue.dispatch(now);
   }
@@ -423,18 +421,4 @@ export class Lane implements Outlet<WaitingRequest> {
 
 function canWaitForLock({ quirks }: Descriptor<unknown, unknown>): boolean {
   return quirks.hasWaitedForLock !== undefined;
-}
-
-/** A response with an error may have skipped a part of the store's queue, or waited for a lock. */
-function isServed({ quirks }: Descriptor<unknown, unknown>, response: unknown): boolean {
-  const { regionError, errors } = response as {
-    readonly regionError?: unknown;
-    readonly errors?: readonly unknown[];
-  };
-  return regionError === undefined && !errors?.length && quirks.hasWaitedForLock?.(response) !== true;
-}
-
-/** A read that meets a lock has usually waited like any other, but an invalid request has not. */
-function hasFailedEarly(permit: Permit, response: unknown): boolean {
-  return Boolean((response as { readonly error?: unknown }).error) && permit.flow.hasSkippedQueue(permit);
 }
