@@ -39,7 +39,7 @@
 // operation fails with the state set, `Operation.fail()` converts the error to an `UndeterminedError`.
 
 import type { Error as RegionError } from "../../gen/errorpb_pb.ts";
-import type { BackoffName } from "../async/operation/backoff.ts";
+import type { BackoffName, BackoffOptions } from "../async/operation/backoff.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { ifRevealed } from "../bytes/redact.ts";
 import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
@@ -331,7 +331,10 @@ export class RegionCall<I, O> {
     if (defersBackoff) {
       target.replica.pending = { backoff: "tikvRPC", cause: error };
       this.#emitRetry("tikvRPC", target);
-    } else await this.#backOff("tikvRPC", error, { target });
+    } else {
+      // The store has passed its health check, so a timeout does not mean that it is unreachable.
+      await this.#backOff("tikvRPC", error, { target, exhausted: isTimeout ? "timeout" : undefined });
+    }
     return {
       reason: "tikvRPC",
       next: "next-replica",
@@ -562,13 +565,15 @@ export class RegionCall<I, O> {
   async #backOff(
     name: BackoffName,
     cause: unknown,
-    { target, maxMs }: { readonly target?: ReplicaTarget; readonly maxMs?: number | undefined } = {},
+    { target, ...options }: Pick<BackoffOptions, "maxMs" | "exhausted"> & {
+      readonly target?: ReplicaTarget;
+    } = {},
   ): Promise<void> {
     const { region, operation } = this.#args;
     await operation.backoffs.wait(name, cause, {
       regionId: region.id,
       storeId: target?.replica.peer.storeId,
-      maxMs,
+      ...options,
     });
   }
 

@@ -142,8 +142,8 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "tikv/client-go#415",
     patches: [{
       file: "src/async/operation/backoff.ts",
-      text: "const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };",
-      replacement: "const { reason, lastCause } = { reason: name, lastCause: cause };",
+      text: "const longest = this.longest ?? { reason: name, ...failure };",
+      replacement: "const longest = { reason: name, ...failure };",
     }],
     caughtBy: {
       file: "tests/unit/async/backoff_test.ts",

@@ -69,6 +69,8 @@ export interface BackoffOptions {
   readonly storeId?: bigint | undefined;
   /** Caps this backoff only. */
   readonly maxMs?: number | undefined;
+  /** The error kind to report for this cause, instead of that of its `BackoffConfig`. */
+  readonly exhausted?: ErrorKind | undefined;
 }
 
 export interface BackofferOptions {
@@ -88,11 +90,16 @@ export interface BackofferOptions {
   readonly tracing?: Tracing | undefined;
 }
 
-interface BackoffStats {
-  count: number;
-  waitedMs: number;
-  lastWaitMs: number;
-  lastCause: unknown;
+/** The error behind a reason's latest backoff, and the kind to report if no retry succeeds. */
+interface LastFailure {
+  readonly lastCause: unknown;
+  readonly lastKind: ErrorKind;
+}
+
+interface BackoffStats extends LastFailure {
+  readonly count: number;
+  readonly waitedMs: number;
+  readonly lastWaitMs: number;
 }
 
 /**
@@ -138,10 +145,11 @@ export class Backoffer {
     const config = name === "txnLockFast"
       ? { ...defaults, baseMs: lockBackoffMs ?? defaults.baseMs }
       : defaults;
+    const failure = { lastCause: cause, lastKind: options.exhausted ?? config.exhausted };
     const delayMs = nextBackoffMs(config, { attempts, lastMs, random });
     const waitMs = clampBackoffMs(Math.min(delayMs, options.maxMs ?? Infinity), this.#remainingMs());
     if (waitMs === undefined || this.#totalWaitMs + waitMs > this.#budgetMs) {
-      throw this.#exhaustedError(name, cause);
+      throw this.#exhaustedError(name, failure);
     }
     // The other reasons are waits for other transactions.
     if (config.exhausted !== "timeout") this.#options.assertMayWait?.(waitMs, cause);
@@ -156,7 +164,7 @@ export class Backoffer {
     // An interrupted backoff does not increase the next delay.
     this.#attempts.set(name, attempts + 1);
     this.#totalWaitMs += waitMs;
-    this.#recordBackoff(name, waitMs, cause);
+    this.#recordBackoff(name, waitMs, failure);
   }
 
   /**
@@ -170,6 +178,7 @@ export class Backoffer {
   ): Promise<void> {
     const { deadline, closing, tracing, onWait } = this.#options;
     const { clock } = deadline;
+    const failure = { lastCause: cause, lastKind: BACKOFF_CONFIGS[name].exhausted };
     const startedAt = clock.now();
     const remainingMs = this.#remainingMs();
     // Twice the reserve, because a timer may fire early.
@@ -194,18 +203,18 @@ export class Backoffer {
         .finally(() => stops.forEach((stop) => stop()));
     const waitMs = clock.now() - startedAt;
     this.#totalWaitMs += waitMs;
-    this.#recordBackoff(name, Math.round(waitMs), cause);
+    this.#recordBackoff(name, Math.round(waitMs), failure);
     onWait?.({
       reason: name,
       attempt: this.#stats.get(name)?.count ?? 1,
       waitMs: Math.round(waitMs),
       regionId,
     });
-    if (!isWoken && isLast && limitMs >= timeLeftMs) throw this.#exhaustedError(name, cause);
+    if (!isWoken && isLast && limitMs >= timeLeftMs) throw this.#exhaustedError(name, failure);
   }
 
   /** The reason with the most backoff time, which explains a timeout better than the most recent reason. */
-  get longest(): { readonly reason: BackoffName; readonly lastCause: unknown } | undefined {
+  get longest(): (LastFailure & { readonly reason: BackoffName }) | undefined {
     let longest: (BackoffStats & { readonly reason: BackoffName }) | undefined;
     for (const [reason, stats] of this.#stats) {
       if (longest === undefined || stats.waitedMs > longest.waitedMs) longest = { reason, ...stats };
@@ -245,24 +254,19 @@ export class Backoffer {
     return this.#options.deadline.remainingMs() - this.roundTripMs;
   }
 
-  #recordBackoff(name: BackoffName, waitMs: number, cause: unknown): void {
-    const stats = this.#stats.get(name);
-    if (stats === undefined) {
-      this.#stats.set(name, { count: 1, waitedMs: waitMs, lastWaitMs: waitMs, lastCause: cause });
-    } else {
-      stats.count++;
-      stats.waitedMs += waitMs;
-      stats.lastWaitMs = waitMs;
-      stats.lastCause = cause;
-    }
-    if (this.#parent !== undefined) this.#parent.#recordBackoff(name, waitMs, cause);
+  #recordBackoff(name: BackoffName, waitMs: number, failure: LastFailure): void {
+    const { count = 0, waitedMs = 0 } = this.#stats.get(name) ?? {};
+    this.#stats.set(name, { count: count + 1, waitedMs: waitedMs + waitMs, lastWaitMs: waitMs, ...failure });
+    if (this.#parent !== undefined) this.#parent.#recordBackoff(name, waitMs, failure);
   }
 
-  #exhaustedError(name: BackoffName, cause: unknown): TikvError {
+  #exhaustedError(name: BackoffName, failure: LastFailure): TikvError {
     const waits = this.waits();
-    const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };
+    const longest = this.longest ?? { reason: name, ...failure };
+    const { reason } = longest;
+    const { lastCause, lastKind } = reason === name ? failure : longest;
     const options: TikvErrorOptions = {
-      cause: reason === name ? cause : lastCause ?? cause,
+      cause: lastCause ?? failure.lastCause,
       context: { elapsedMs: Math.round(this.#options.deadline.elapsedMs()), waits },
     };
     const retryCount = waits.reduce((sum, { count }) => sum + count, 0);
@@ -270,10 +274,9 @@ export class Backoffer {
     const retries = retryCount === 1 ? "1 retry" : `${retryCount} retries`;
     const detail = options.cause instanceof Error ? `: ${options.cause.message}` : "";
     const message = `${operation} timed out after ${retries}${detail} [backoff: ${reason}]`;
-    const { exhausted } = BACKOFF_CONFIGS[reason];
-    return exhausted === "timeout"
+    return lastKind === "timeout"
       ? new TimeoutError(message, options)
-      : new TikvError(exhausted, message, options);
+      : new TikvError(lastKind, message, options);
   }
 }
 
