@@ -7,7 +7,7 @@ import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
 import { clearUndeterminedOnResponse } from "./failure/undetermined.ts";
 import type { Region } from "./cache/region.ts";
-import { isStale } from "./cache/store.ts";
+import { isStale, type RegionPeer } from "./cache/store.ts";
 import { type RegionRequest, type RequestOptions, sendAttempt, type SenderOptions } from "./request.ts";
 import { type AttemptOutcome, RegionCall, type RegionCallArgs } from "./call.ts";
 import { Outages } from "./outages.ts";
@@ -77,16 +77,17 @@ export class RegionSender {
     ) {
       return undefined;
     }
+    request.leaderIndex = region.leaderIndex;
     return sendAttempt(this.#options, { region, peer, request, operation, now });
   }
 
   /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */
   accept<I, O>(
-    { region, request: { command, sentAt }, operation }: RegionCallArgs<I, O>,
+    { region, request: { command, sentAt, leaderIndex }, operation }: RegionCallArgs<I, O>,
     response: O,
   ): O | undefined {
     if (regionErrorOf(response, command) !== undefined) return undefined;
-    const { store } = region.leader;
+    const { store } = region.peerAt(leaderIndex) as RegionPeer;
     store.unresponsive.end(sentAt);
     store.stalledAt = undefined;
     if (this.#outages.size > 0) this.#outages.end(region.id);
@@ -131,6 +132,7 @@ class RegionRequestState<I, O> implements RegionRequest<I, O> {
   isRetry: boolean;
   /** If this started as an integer, Node would keep aborting the optimization of the functions that create requests. */
   sentAt: number = -Infinity;
+  leaderIndex = 0;
 
   constructor(command: Descriptor<I, O>, body: I, options: RequestOptions) {
     this.command = command;

@@ -169,11 +169,11 @@ export class ReplicaSelector {
     return this.#readsReplicas;
   }
 
-  /** Records the first attempt, which the fast path sent to the leader without a selector. */
-  adopt(): ReplicaTarget {
-    const { leader } = this;
-    leader.attempts++;
-    return { state: "leader", replica: leader, kind: "plain", busyThresholdMs: 0, proxy: undefined };
+  /** Records the first attempt, which the fast path sent without a selector, to the peer that was then the leader. */
+  adopt(index: number): ReplicaTarget {
+    const replica = this.#replicas[index] as Replica;
+    replica.attempts++;
+    return { state: "leader", replica, kind: "plain", busyThresholdMs: 0, proxy: undefined };
   }
 
   /** Returns the next target, or undefined if the replicas are exhausted. */
