@@ -538,7 +538,11 @@ export class RegionCall<I, O> {
     }
     const isShared = (this.#outage?.members ?? 0) > 1;
     const maxMs = hasWaited ? 1 : isShared ? PROBE_INTERVAL_MS : undefined;
-    if (decision?.hasRegions !== true) await this.#backOff("regionMiss", cause, { maxMs });
+    if (decision?.hasRegions !== true) {
+      // A read that has only timed out has found no fault with the region.
+      const isSlow = decision?.reason === "deadlineExceeded" && region.leader.store.liveness === "reachable";
+      await this.#backOff("regionMiss", cause, { maxMs, exhausted: isSlow ? "timeout" : undefined });
+    }
     return STALE;
   }
 

@@ -12,6 +12,7 @@ const ATTEMPT_TIMEOUT_MS = 500;
 
 const CALLS = {
   RawGet: (client) => client.raw.get("key"),
+  KvGet: async (client) => await (await client.snapshot()).get("key"),
   RawScan: (client) => client.raw.scan({ prefix: "key" }).toArray(),
   KvPessimisticLock: async (client) =>
     await (await client.begin({ mode: "pessimistic" })).getForUpdate("key"),
@@ -23,7 +24,7 @@ for (const [method, call] of Object.entries(CALLS)) {
       const client = await open({ dataMode: "mixed", attemptTimeoutMs: ATTEMPT_TIMEOUT_MS });
       cluster.faults.add({ method }, fault.delay(60_000));
       const kinds = new Set<string>();
-      for (let timeoutMs = ATTEMPT_TIMEOUT_MS; timeoutMs < 5 * ATTEMPT_TIMEOUT_MS; timeoutMs += 13) {
+      for (let timeoutMs = ATTEMPT_TIMEOUT_MS; timeoutMs < 5 * ATTEMPT_TIMEOUT_MS; timeoutMs += 7) {
         kinds.add(await call(client.with({ timeoutMs })).then(() => "ok", kindOf));
       }
       assert.deepEqual([...kinds], ["timeout"]);
