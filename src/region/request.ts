@@ -230,7 +230,7 @@ async function sendAfterWait<I, O>(
   args: RegionAttempt<I, O>,
   { lane, request }: { readonly lane: Lane; readonly request: AdmissionRequest },
 ): Promise<O> {
-  const { region, request: { sentAt: queuedAt }, operation } = args;
+  const { region, peer, request: { sentAt: queuedAt }, operation } = args;
   const permit = await lane.wait(request, queuedAt, spareReplicaCheck(options, args));
   const now = options.settings.environment.clock.now();
   operation.times?.addStep("turn", now - queuedAt);
@@ -240,7 +240,7 @@ async function sendAfterWait<I, O>(
     permit.release();
     throw lane.error({ request }, "timeout", "the call has ended");
   }
-  if (isReplaced(region, options.regions)) {
+  if (isReplaced(region, peer, options.regions)) {
     permit.release();
     throw RegionReplacedError.of(request.command.name, region);
   }
@@ -520,7 +520,9 @@ function sendTraced<I, O>(tracing: Tracing, options: SenderOptions, args: Region
       }
     },
   });
-  if (syncFailure === undefined) return response;
+  if (syncFailure === undefined) {
+    return response.then((result) => result instanceof RegionReplacedError ? Promise.reject(result) : result);
+  }
   // Like `attempt()`, throw synchronously if nothing was sent.
   response.catch(() => {});
   throw (syncFailure as { readonly error: unknown }).error;
@@ -544,8 +546,15 @@ async function annotate<I, O>(
     readonly args: RegionAttempt<I, O>;
     readonly span: ActiveSpan;
   },
-): Promise<O> {
-  const result = await response;
+): Promise<O | RegionReplacedError> {
+  let result: O;
+  try {
+    result = await response;
+  } catch (error) {
+    // Like a region error, it is no failure of the span.
+    if (error instanceof RegionReplacedError) return error;
+    throw error;
+  }
   if (!span.isSampled) return result;
   const regionError = regionErrorOf(result, request.command);
   if (regionError !== undefined) {

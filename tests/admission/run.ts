@@ -135,14 +135,18 @@ class Stage {
     if (kind === "stalled PD") cluster.stallTso(to - from);
     else if (kind === "frozen store") cluster.network.setLink(address, "silent");
     else if (kind === "election") await cluster.dropLeader("0/");
-    else if (kind === "split") await cluster.split("0/5");
-    else if (kind === "leader transfer") await cluster.transferLeader("0/", cluster.stores()[1]?.id);
+    else if (kind === "split" || kind === "split and transfer") await cluster.split("0/2");
+    if (kind === "leader transfer" || kind === "split and transfer") {
+      await cluster.transferLeader("0/2", cluster.stores()[1]?.id);
+    }
     for (let at = from; at < to; at += changesEveryMs) {
       const end = Math.min(at + changesEveryMs, to);
       const delay = { type: "delay", ms: delayMs * strengthAt(this.#scene, (at + end) / 2) } as const;
       if (kind === "slow writes") cluster.faults.add({ method: DATA_WRITES }, delay);
       else if (kind === "slow region") cluster.faults.add({ regionId: cluster.regionOf("0/").id }, delay);
       else if (kind === "slow scans") cluster.faults.add({ method: "RawScan" }, delay);
+      // The part that it cuts off has no keys.
+      else if (kind === "repeated splits") await cluster.split(`0/!${Math.round(at).toString().padStart(9)}`);
       await this.#sleepUntil(end, this.clock);
       cluster.faults.clear();
     }

@@ -67,7 +67,12 @@ export const DISTURBANCES = [
 
 export interface Disturbance {
   /** `drawScene()` draws only those of `DISTURBANCES`. */
-  readonly kind: typeof DISTURBANCES[number] | "split" | "leader transfer";
+  readonly kind:
+    | typeof DISTURBANCES[number]
+    | "split"
+    | "repeated splits"
+    | "leader transfer"
+    | "split and transfer";
   readonly from: number;
   readonly to: number;
   /** The delay that it adds, if it has one. */

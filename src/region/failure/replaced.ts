@@ -4,7 +4,7 @@
 
 import { withoutStackTrace } from "../../async/operation/rejections.ts";
 import { TikvError } from "../../errors.ts";
-import type { Region } from "../cache/region.ts";
+import type { Region, RegionPeer } from "../cache/region.ts";
 import type { RegionCache } from "../cache/regions.ts";
 
 /** Ends an attempt without sending it. `RegionCall` turns it into `STALE`, so no caller sees it. */
@@ -18,9 +18,14 @@ export class RegionReplacedError extends TikvError {
 }
 
 /**
- * Whether the cache has a successor with the same leader, so that a new lookup returns the request to its queue at once.
- * Otherwise, the whole backlog would leave, and reach PD or another store as one burst.
+ * Whether the cache has another version of the region, led by the store for which the attempt has waited. A new lookup then
+ * returns the request to its queue at once. Otherwise, the whole backlog would leave, and reach PD or another store as one burst.
  */
-export function isReplaced(region: Region, regions: Pick<RegionCache, "peek">): boolean {
-  return !region.isValid && regions.peek(region.start)?.leader.store === region.leader.store;
+export function isReplaced(
+  region: Region,
+  { store }: RegionPeer,
+  regions: Pick<RegionCache, "peek">,
+): boolean {
+  const successor = region.isValid ? undefined : regions.peek(region.start);
+  return successor?.leader.store === store && !successor.isSameVersion(region);
 }
