@@ -20,6 +20,7 @@ abstract class PointCall<I, O extends RawResponse, T> implements Exchange<O, T> 
   request!: RegionRequest<I, O>;
   operation!: Operation;
   region!: Region;
+  leaderIndex = 0;
   /** Set if the first attempt went straight to the cached leader. Otherwise, `send()` includes the retries. */
   #sender: RegionSender | undefined;
 
@@ -43,6 +44,7 @@ abstract class PointCall<I, O extends RawResponse, T> implements Exchange<O, T> 
       if (region !== undefined && pending !== undefined) {
         this.#sender = sender;
         this.region = region;
+        this.leaderIndex = region.leaderIndex;
         return pending;
       }
     }
@@ -57,8 +59,8 @@ abstract class PointCall<I, O extends RawResponse, T> implements Exchange<O, T> 
 
   async retry(outcome: FirstOutcome<O>): Promise<O> {
     if (this.#sender === undefined) throw (outcome as { readonly error: unknown }).error;
-    const { region, request, operation } = this;
-    const retried = await this.#sender.retry({ region, request, operation }, outcome);
+    const { region, leaderIndex, request, operation } = this;
+    const retried = await this.#sender.retry({ region, leaderIndex, request, operation }, outcome);
     const response = retried === STALE
       ? await sendToKey(this.#scope.session.routing, this.#key, { request, operation })
       : retried;

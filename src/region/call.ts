@@ -117,9 +117,9 @@ export class RegionCall<I, O> {
   }
 
   /** Continues after the fast path's first attempt on the leader. */
-  async resume(outcome: AttemptOutcome<O>): Promise<O | Stale> {
+  async resume(leaderIndex: number, outcome: AttemptOutcome<O>): Promise<O | Stale> {
     this.#attempts = 1;
-    const target = this.#selector.adopt(this.#args.request.leaderIndex);
+    const target = this.#selector.adopt(leaderIndex);
     const response = this.#accept(target, outcome);
     if (response !== undefined) return response.value;
     try {

@@ -87,8 +87,6 @@ export interface RegionRequest<I, O> {
   isRetry: boolean;
   /** Clock time of the last attempt. */
   sentAt: number;
-  /** The index of the peer that `sendToLeader()` chose. The region can have another leader by the time of the response. */
-  leaderIndex: number;
   /** The first attempt's read type, such as `stale_follower`. Set only if there is a `request_source`. */
   firstReadType?: string | undefined;
   /** Set if resource control is enabled. */

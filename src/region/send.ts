@@ -17,6 +17,12 @@ import type { Stale } from "./stale.ts";
 export type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";
 export { STALE, type Stale } from "./stale.ts";
 
+/** An attempt of `sendToLeader()`. */
+interface LeaderAttempt<I, O> extends RegionCallArgs<I, O> {
+  /** The index of the peer that it was sent to. The region can have another leader by the time of the response. */
+  readonly leaderIndex: number;
+}
+
 /**
  * Sends requests to regions. The first attempt takes a fast path to the leader; `RegionCall` handles retries.
  */
@@ -48,11 +54,12 @@ export class RegionSender {
    */
   send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | Stale> {
     // Not async: a reaction costs half as much as a frame, and this runs for every request.
+    const { leaderIndex } = region;
     try {
       return this.sendToLeader(region, request, operation)?.then((response) => {
-        const args = { region, request, operation };
+        const args = { region, leaderIndex, request, operation };
         return this.accept(args, response) ?? this.retry(args, { response });
-      }, (error) => this.retry({ region, request, operation }, { error })) ??
+      }, (error) => this.retry({ region, leaderIndex, request, operation }, { error })) ??
         new RegionCall(this.#options, { region, request, operation }, this.#outages).run();
     } catch (error) {
       return Promise.reject(error);
@@ -77,13 +84,12 @@ export class RegionSender {
     ) {
       return undefined;
     }
-    request.leaderIndex = region.leaderIndex;
     return sendAttempt(this.#options, { region, peer, request, operation, now });
   }
 
   /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */
   accept<I, O>(
-    { region, request: { command, sentAt, leaderIndex }, operation }: RegionCallArgs<I, O>,
+    { region, leaderIndex, request: { command, sentAt }, operation }: LeaderAttempt<I, O>,
     response: O,
   ): O | undefined {
     if (regionErrorOf(response, command) !== undefined) return undefined;
@@ -98,8 +104,8 @@ export class RegionSender {
   }
 
   /** Continues after a `sendToLeader()` that failed or was not accepted. */
-  retry<I, O>(args: RegionCallArgs<I, O>, outcome: AttemptOutcome<O>): Promise<O | Stale> {
-    return new RegionCall(this.#options, args, this.#outages).resume(outcome);
+  retry<I, O>(args: LeaderAttempt<I, O>, outcome: AttemptOutcome<O>): Promise<O | Stale> {
+    return new RegionCall(this.#options, args, this.#outages).resume(args.leaderIndex, outcome);
   }
 
   /** Replaces the `resourceGroupTag` callback with its result for this request. */
@@ -132,7 +138,6 @@ class RegionRequestState<I, O> implements RegionRequest<I, O> {
   isRetry: boolean;
   /** If this started as an integer, Node would keep aborting the optimization of the functions that create requests. */
   sentAt: number = -Infinity;
-  leaderIndex = 0;
 
   constructor(command: Descriptor<I, O>, body: I, options: RequestOptions) {
     this.command = command;

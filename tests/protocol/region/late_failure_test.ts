@@ -69,3 +69,24 @@ for (const [method, read] of Object.entries(READS)) {
     });
   });
 }
+
+test("regions with different numbers of peers resolve the locks of a pipelined transaction at once", async () => {
+  await withVirtualCluster(async ({ cluster, open, sleep }) => {
+    const events: ClientEvent[] = [];
+    const client = await open({ dataMode: "txn", observe: (event) => void events.push(event) });
+    await cluster.split("m");
+    const [first, second, third] = cluster.regionOf("a").peers.map(({ storeId }) => storeId);
+    await cluster.transferLeader("a", first);
+    await cluster.transferLeader("z", third);
+    await cluster.removePeer("a", second ?? assert.fail());
+    await client.transaction(async (txn) => {
+      for (const key of ["a", "b", "d", "y", "z"]) txn.put(key, "1");
+      await txn.get("other");
+      await sleep(100);
+    }, { pipelined: { flushBytes: 1 } });
+    await cluster.split("c");
+    await sleep(20_000);
+    assert.deepEqual(events.filter(({ type }) => type === "warning"), []);
+    assert.deepEqual(await Array.fromAsync(client.locks.scan({ prefix: "" })), []);
+  }, { dataMode: "txn" });
+});
