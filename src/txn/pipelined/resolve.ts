@@ -32,10 +32,11 @@ export async function resolveFlushed(
   const { regions, sender: baseSender } = txn.session.routing;
   const sender = idempotentSender(baseSender);
   const body = { startVersion: txn.startTs, commitVersion: commitTs, keys: [] };
-  const request = sender.request(COMMANDS.KvResolveLock, body, { context: txn.writeContext });
   let failure: { readonly error: unknown } | undefined;
   const resolve = async (shard: RangeShard, child: Operation): Promise<RangeShard[] | undefined> => {
-    const response = shard.region === undefined ? STALE : await sender.send(shard.region, request, child);
+    if (shard.region === undefined) return await shardRange(shard.range, regions, child);
+    const request = sender.request(COMMANDS.KvResolveLock, body, { context: txn.writeContext });
+    const response = await sender.send(shard.region, request, child);
     if (response === STALE) return await shardRange(shard.range, regions, child);
     if (response.error !== undefined) throw toWriteError(response.error, { txn, method: "KvResolveLock" });
     return undefined;

@@ -186,6 +186,20 @@ test("[TXN-135] ResolveLock is sent only to the regions with flushed keys, even 
   }
 });
 
+test("[TXN-135] the first ResolveLock of each region is not sent as a retry", async () => {
+  for (const resolveConcurrency of [1, 3]) {
+    await using fixture = await CommitFixture.start({ cluster: { splitKeys: ["b", "c"] } });
+    const options = { pipelined: { flushBytes: 1, resolveConcurrency } };
+    const txn = await fixture.beginWithWrites(["a", "b", "c"], options);
+    await fixture.run(txn.commit());
+    await fixture.settle(1_000);
+    assert.deepEqual(
+      fixture.bodies("ResolveLock").map(({ context }) => [context?.isRetryRequest, context?.requestSource]),
+      Array(3).fill([false, "leader_external_pdml"]),
+    );
+  }
+});
+
 test("[TXN-135] a lost BroadcastTxnStatus does not delay lock resolution", async () => {
   await using fixture = await CommitFixture.start();
   const txn = await fixture.beginWithWrites(["a", "z"], FLUSH_EVERY_WRITE);
