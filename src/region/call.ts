@@ -59,8 +59,9 @@ import {
 } from "./failure/region_error.ts";
 import { type Outage, type Outages, PROBE_INTERVAL_MS } from "./outages.ts";
 import { ReplicaSelector, type ReplicaTarget } from "./replica/selector.ts";
-import { type RegionRequest, sendAttempt, type SenderOptions } from "./request.ts";
+import type { RegionRequest, SenderOptions } from "./request.ts";
 import { STALE, type Stale } from "./stale.ts";
+import { sendAttempt } from "./traced_attempt.ts";
 import { classifySendError, isCancelledByPeer } from "./failure/send_error.ts";
 
 /** The result of an attempt: a response, which may carry a region error, or a send error. */

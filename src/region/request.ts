@@ -1,41 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { RequestOrigin } from "../../gen/kvrpcpb_pb.ts";
 import type { Environment } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { Timers } from "../async/time/shared_timers.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import type { ActiveSpan, SpanAttributes, Tracing } from "../async/operation/tracing.ts";
+import type { ActiveSpan } from "../async/operation/tracing.ts";
 import type { EncodedMessage } from "../bytes/chunks.ts";
-import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";
-import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
+import type { RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
 import type { Admission } from "../rpc/admission/admission.ts";
 import type { Lane } from "../rpc/admission/lane.ts";
 import type { AdmissionRequest, Permit } from "../rpc/admission/lane_request.ts";
-import { type AttemptRecord, findAttemptRecord } from "../rpc/attempt_record.ts";
+import type { AttemptRecord } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import { HIGH_TASK_PRIORITY } from "../rpc/batch/stream_pool.ts";
-import {
-  type ContextFields,
-  encodeFields,
-  encodeRegionContext,
-  HIGH_PRIORITY,
-} from "../rpc/commands/context.ts";
+import { type ContextFields, HIGH_PRIORITY } from "../rpc/commands/context.ts";
 import type { StoreClient } from "../rpc/store/client.ts";
-import type { PeerContext, ReadType, Region, RegionPeer } from "./cache/region.ts";
+import type { ReadType, Region, RegionPeer } from "./cache/region.ts";
 import type { RegionCache } from "./cache/regions.ts";
 import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
 import type { StoreCache } from "./cache/stores.ts";
-import { serverAttributes } from "../observe/tracer.ts";
-import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
-import { errorFieldName } from "./failure/region_error.ts";
 import { isReplaced, RegionReplacedError } from "./failure/replaced.ts";
-import { regionErrorOf } from "./failure/response_error.ts";
-import { toStoreSpan } from "./store_time.ts";
+import { buildContextFields, cachedContextOf, encodeContext, withTrace } from "./request_context.ts";
 
 export interface ServedRead {
   readonly isLeader: boolean;
@@ -232,6 +221,7 @@ async function sendAfterWait<I, O>(
   const permit = await lane.wait(request, queuedAt, spareReplicaCheck(options, args));
   const now = options.settings.environment.clock.now();
   operation.times?.addStep("turn", now - queuedAt);
+  // A request that is not sent now may still be retried.
   refreshBody(args.request);
   if (permit instanceof Error) throw permit;
   if (operation.deadline.isExpired()) {
@@ -408,158 +398,9 @@ function raceDeadline<O>(
   });
 }
 
-// Prefixes `request_source` with the read type. TiKV uses the prefix as a metric label, and the original
-// source to apply limits.
-function buildContextFields<I, O>(
-  request: RegionRequest<I, O>,
-  role: "leader" | "follower",
-  kind: ReadType,
-): ContextFields | undefined {
-  const { penalty, command, options: { context } } = request;
-  const baseFields = command.origin === "tidb"
-    ? { requestOrigin: RequestOrigin.RequestOriginTiDB, ...context }
-    : context;
-  const fields = penalty === undefined ? baseFields : { ...baseFields, resourceGroupPenalty: penalty };
-  const source = fields?.requestSource;
-  if (source === undefined || source === "") return fields;
-  const readType = kind === "stale" ? `stale_${role}` : role;
-  if (!request.isRetry) request.firstReadType = readType;
-  const sourcePrefix = request.isRetry ? `retry_${request.firstReadType ?? readType}_${role}` : readType;
-  return { ...fields, requestSource: `${sourcePrefix}_${source}` };
-}
-
-function withTrace(
-  fields: ContextFields | undefined,
-  trace: RequestTraceFields | undefined,
-): ContextFields | undefined {
-  return trace === undefined ? fields : { ...fields, ...trace };
-}
-
-interface ContextInput {
-  readonly region: Region;
-  readonly peer: RegionPeer;
-  readonly fields: ContextFields | undefined;
-  readonly maxExecutionMs: number;
-  readonly isRetry: boolean;
-  readonly kind: ReadType;
-  readonly busyThresholdMs: number;
-  readonly isCacheable: boolean;
-}
-
-function encodeContext(options: SenderOptions, input: ContextInput): Uint8Array {
-  const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs, isCacheable } = input;
-  const bucketsVersion = region.buckets?.version;
-  const cached = cachedContextOf(region, peer);
-  const fixed = cached?.fixed ?? encodeRegionContext({
-    regionId: region.id,
-    confVer: region.confVer,
-    version: region.version,
-    peer: { ...peer, id: region.peerIdAt(region.indexOfPeer(peer)) },
-    clusterId: options.clusterId,
-    ...options.api.context,
-  });
-  const variableFields = encodeFields({
-    ...fields,
-    maxExecutionDurationMs: Number.isFinite(maxExecutionMs) ? Math.ceil(maxExecutionMs) : 0,
-    isRetryRequest: isRetry,
-    bucketsVersion,
-    replicaRead: kind === "replica",
-    staleRead: kind === "stale",
-    busyThresholdMs,
-  });
-  const encoded = concatBytes(fixed, variableFields);
-  if (cached === undefined || (isCacheable && maxExecutionMs === options.settings.attemptTimeoutMs)) {
-    const firstAttempt = isCacheable ? encoded : fixed;
-    const context: PeerContext = {
-      store: peer.store,
-      fixed,
-      firstAttempt,
-      kind,
-      maxExecutionMs: isCacheable ? maxExecutionMs : -1,
-      bucketsVersion,
-    };
-    options.regions.keepContext(region, context);
-  }
-  return encoded;
-}
-
-function cachedContextOf({ recent }: Region, { store }: RegionPeer): PeerContext | undefined {
-  if (recent === undefined) return undefined;
-  for (const context of recent.contexts) if (context.store === store) return context;
-  return undefined;
-}
-
 function attemptTimeoutMs(
   { settings }: SenderOptions,
   command: { readonly isLong?: boolean | undefined },
 ): number {
   return command.isLong ? settings.longAttemptTimeoutMs : settings.attemptTimeoutMs;
-}
-
-/** Calls {@linkcode attempt}, in a span if the operation is traced. */
-export function sendAttempt<I, O>(options: SenderOptions, args: RegionAttempt<I, O>): Promise<O> {
-  const { tracing } = args.operation;
-  return tracing === undefined ? attempt(options, args) : sendTraced(tracing, options, args);
-}
-
-function sendTraced<I, O>(tracing: Tracing, options: SenderOptions, args: RegionAttempt<I, O>): Promise<O> {
-  const { request, operation } = args;
-  let syncFailure: { readonly error: unknown } | undefined;
-  const response = tracing.run(request.command.name, {
-    isClient: true,
-    attributes: { ...spanAttributes(args), "tikv.attempt": operation.attempts + 1 },
-    work: (span) => {
-      if (span.isSampled) request.records ??= [];
-      try {
-        return annotate(attempt(options, { ...args, span }), { options, args, span });
-      } catch (error) {
-        syncFailure = { error };
-        return Promise.reject(error);
-      }
-    },
-  });
-  if (syncFailure === undefined) {
-    return response.then((result) => result instanceof RegionReplacedError ? Promise.reject(result) : result);
-  }
-  // Like `attempt()`, throw synchronously if nothing was sent.
-  response.catch(() => {});
-  throw (syncFailure as { readonly error: unknown }).error;
-}
-
-function spanAttributes<I, O>({ region, peer, proxy, request }: RegionAttempt<I, O>): SpanAttributes {
-  return {
-    "rpc.method": request.command.name,
-    ...serverAttributes((proxy ?? peer).store.address),
-    // Strings, because a u64 may not fit a JavaScript number.
-    "tikv.region.id": `${region.id}`,
-    "tikv.store.id": `${peer.storeId}`,
-  };
-}
-
-/** Adds the response's execution details and region error to the span. */
-async function annotate<I, O>(
-  response: Promise<O>,
-  { options, args: { request }, span }: {
-    readonly options: SenderOptions;
-    readonly args: RegionAttempt<I, O>;
-    readonly span: ActiveSpan;
-  },
-): Promise<O | RegionReplacedError> {
-  let result: O;
-  try {
-    result = await response;
-  } catch (error) {
-    // Like a region error, it is no failure of the span.
-    if (error instanceof RegionReplacedError) return error;
-    throw error;
-  }
-  if (!span.isSampled) return result;
-  const regionError = regionErrorOf(result, request.command);
-  if (regionError !== undefined) {
-    span.setAttributes({ "tikv.region_error": errorFieldName(regionError, "unknown") });
-  }
-  const details = execDetailsOf(findAttemptRecord(result as MeasuredResponse, request.records));
-  const time = details && toStoreSpan(details, options.settings.environment.clock.now());
-  if (time !== undefined) span.add(time);
-  return result;
 }

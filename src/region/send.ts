@@ -8,11 +8,12 @@ import type { TaggedRequest } from "../rpc/commands/context.ts";
 import { clearUndeterminedOnResponse } from "./failure/undetermined.ts";
 import type { Region } from "./cache/region.ts";
 import { isStale, type RegionPeer } from "./cache/store.ts";
-import { type RegionRequest, type RequestOptions, sendAttempt, type SenderOptions } from "./request.ts";
+import type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";
 import { type AttemptOutcome, RegionCall, type RegionCallArgs } from "./call.ts";
 import { Outages } from "./outages.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
 import type { Stale } from "./stale.ts";
+import { sendAttempt } from "./traced_attempt.ts";
 
 export type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";
 export { STALE, type Stale } from "./stale.ts";

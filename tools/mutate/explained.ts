@@ -225,7 +225,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "performance only: a cacheable request context is encoded again",
-    file: "src/region/request.ts",
+    file: "src/region/request_context.ts",
     code:
       "if (cached === undefined || (isCacheable && maxExecutionMs === options.settings.attemptTimeoutMs)) {",
     change:

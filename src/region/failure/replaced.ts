@@ -19,7 +19,8 @@ export class RegionReplacedError extends TikvError {
 
 /**
  * Whether the cache has another version of the region, led by the store for which the attempt has waited. A new lookup then
- * returns the request to its queue at once. Otherwise, the whole backlog would leave, and reach PD or another store as one burst.
+ * returns the request to its queue at once. If requests also left in other cases, the whole backlog would reach PD or another
+ * store as one burst.
  */
 export function isReplaced(
   region: Region,
