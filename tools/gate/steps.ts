@@ -197,6 +197,7 @@ export const ALL_STEPS: readonly Step[] = [
   install(INSTALLED_OLD, ["oldestNode"]),
   buildGo(),
   ...QUICK_TESTS,
+  ...once("admission contract", { files: testFiles("admission") }),
   suite("chaos", "deno", { files: testFiles("chaos/data_dir_test.ts"), load: MIXED }),
   ...sharded("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
   suite("contract on 8.5", "deno", { files: testFiles("contract/playground_lts_test.ts"), load: WAITING }),
@@ -247,7 +248,6 @@ export const ALL_STEPS: readonly Step[] = [
   command("documentation", ["task", "docs"]),
   command("site", ["task", "site"], { needs: [INSTALLED] }),
   ...once("simulator", { files: SIMULATOR }),
-  ...once("admission contract", { files: testFiles("admission") }),
   ...everywhere("buffer ownership", { files: OWNERSHIP }),
   // In a process of its own: garbage of other tests would distort the heap sizes.
   ...everywhere("memory", { files: MEMORY }),
