@@ -5,10 +5,11 @@ import type { ActiveSpan, SpanAttributes, Tracing } from "../async/operation/tra
 import { serverAttributes } from "../observe/tracer.ts";
 import { findAttemptRecord } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredResponse } from "../rpc/commands/exec_details.ts";
+import { attempt, type RegionAttempt } from "./attempt.ts";
 import { errorFieldName } from "./failure/region_error.ts";
 import { RegionReplacedError } from "./failure/replaced.ts";
 import { regionErrorOf } from "./failure/response_error.ts";
-import { attempt, type RegionAttempt, type SenderOptions } from "./request.ts";
+import type { SenderOptions } from "./request.ts";
 import { toStoreSpan } from "./store_time.ts";
 
 /** Calls {@linkcode attempt}, in a span if the operation is traced. */

@@ -271,7 +271,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "performance only: the same body is encoded again",
-    file: "src/region/request.ts",
+    file: "src/region/attempt.ts",
     code: "return request.encoded ??= command.quirks.encodeInChunks?.(body) ?? command.encode(body);",
     change: "request.encoded ??= command.quirks.encod … ) ?? command.encode(body) → " +
       "request.encoded = command.quirks.encodeI … ) ?? command.encode(body)",
@@ -284,7 +284,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "the minimum execution limit is 2 ms instead of 1 ms",
-    file: "src/region/request.ts",
+    file: "src/region/attempt.ts",
     code:
       "const maxExecutionMs = attemptTimesOutFirst ? timeoutMs : Math.max(1, Math.floor(deadline.at - now));",
     change: "1 → 2",
