@@ -37,7 +37,7 @@ export class Nodes {
     const node: Node = new Node(
       this.#environment,
       createPdService({ cluster: this.#cluster, member, disconnect: () => node.disconnect() }),
-      { allowHttp1: true },
+      { allowHttp1: true, rejectsInvalidTimeout: true },
     );
     this.#members.push(node);
     await node.start(`${name}.playground:2379`, nthPort(this.#environment.ports?.pdPort, members.length));
@@ -168,11 +168,10 @@ export interface NodeEnvironment {
   readonly guard: (service: Service) => Service;
 }
 
-/** The plain HTTP endpoints of a node. */
-export interface NodeOptions {
+/** How a node serves HTTP. */
+export interface NodeOptions extends Pick<ListenOptions, "allowHttp1" | "rejectsInvalidTimeout"> {
   /** The handler of the status server, which has a separate port. */
   readonly statusHandler?: ((path: string) => unknown) | undefined;
-  readonly allowHttp1?: boolean | undefined;
 }
 
 /** An emulated PD or store process. It listens in memory, and optionally on a TCP port. */
@@ -219,6 +218,7 @@ export class Node {
         host: ports.host ?? "127.0.0.1",
         clock,
         allowHttp1: this.#options.allowHttp1,
+        rejectsInvalidTimeout: this.#options.rejectsInvalidTimeout,
         ...(ports.tls === undefined ? {} : {
           tls: {
             cert: ports.tls.cert,

@@ -106,7 +106,7 @@ const UNESCAPED_PATTERN = /^[\x20-\x24\x26-\x7e]*$/;
 const DIGITS = /^[0-9]{1,9}$/;
 const HEX_PAIR = /^[0-9a-fA-F]{2}$/;
 const TIMEOUT_PATTERN = /^[0-9]{1,8}[HMSmun]$/;
-const MAX_TIMEOUT_VALUE = 99_999_999;
+export const MAX_TIMEOUT_VALUE = 99_999_999;
 const UNIT_MS: Readonly<Record<string, number>> = {
   H: 3_600_000,
   M: 60_000,

@@ -48,6 +48,12 @@ export interface ListenOptions {
    * @default {false}
    */
   readonly allowHttp1?: boolean | undefined;
+  /**
+   * Responds to an invalid `grpc-timeout` with HTTP status 400, as PD does, instead of ignoring it.
+   *
+   * @default {false}
+   */
+  readonly rejectsInvalidTimeout?: boolean | undefined;
 }
 
 /** Serves gRPC over HTTP/2; resolves when the port is bound. */
@@ -76,6 +82,7 @@ export async function listenHttp2(service: Service, options: ListenOptions = {})
     clock: options.clock ?? systemClock,
     maxMessageBytes: options.maxMessageBytes ?? 256 * 1024 * 1024,
     serveHttp: options.allowHttp1 === true ? serveHttpStream : undefined,
+    rejectsInvalidTimeout: options.rejectsInvalidTimeout,
   };
   server.on("stream", (stream, headers) => serveStream(config, stream as ServerHttp2Stream, headers));
   const disconnectAll = (): void => {

@@ -15,6 +15,8 @@ export interface ServeConfig {
   readonly localAddress: string;
   readonly clock: Clock;
   readonly maxMessageBytes: number;
+  /** See `ListenOptions`. */
+  readonly rejectsInvalidTimeout?: boolean | undefined;
   /** Serves non-gRPC requests, which otherwise get status 415. */
   readonly serveHttp?:
     | ((config: ServeConfig, stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void)
@@ -34,6 +36,12 @@ export function serveStream(
   if (headers[":method"] !== "POST" || type === undefined || !type.startsWith("application/grpc")) {
     if (config.serveHttp !== undefined) return config.serveHttp(config, stream, headers);
     stream.respond({ ":status": 415 }, { endStream: true });
+    return;
+  }
+  const timeout = config.rejectsInvalidTimeout === true ? headerValue(headers["grpc-timeout"]) : undefined;
+  if (timeout !== undefined && parseGrpcTimeout(timeout) === undefined) {
+    const status = { "grpc-status": `${GRPC.INTERNAL}`, "grpc-message": "invalid grpc-timeout" };
+    stream.respond({ ":status": 400, "content-type": CONTENT_TYPE, ...status }, { endStream: true });
     return;
   }
   const call = new Http2ServerCall(config, stream, path, headers);

@@ -18,6 +18,7 @@ import { TikvError } from "../../errors.ts";
 import type { PdAddresses } from "./address.ts";
 import { serverAttributes } from "../../observe/tracer.ts";
 import { decode, encode, pathOf } from "../../rpc/connect_transport.ts";
+import { MAX_TIMEOUT_VALUE } from "../../rpc/grpc_metadata.ts";
 import { errorOfStatus, GRPC } from "../../rpc/grpc_status.ts";
 import type { CachingTransport } from "../../rpc/metadata_cache.ts";
 import type { Endpoint, HttpRequest, Metadata, Transport, WireOptions } from "../../rpc/transport.ts";
@@ -229,9 +230,10 @@ async function firstResponse(
   return response;
 }
 
-/** Returns the timeout of a Connect call. */
+/** Returns the timeout of a Connect call. It becomes `grpc-timeout`, which must be an integer of at most eight digits. */
 function timeoutOf(deadline: Deadline): number | undefined {
-  return deadline.at === Infinity ? undefined : deadline.remainingMs();
+  const ms = Math.max(1, Math.ceil(deadline.remainingMs()));
+  return ms <= MAX_TIMEOUT_VALUE ? ms : undefined;
 }
 
 /**
