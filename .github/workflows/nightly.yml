@@ -43,7 +43,7 @@ jobs:
   gate:
     # The gate without sharding between the runtimes.
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:

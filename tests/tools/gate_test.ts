@@ -47,6 +47,18 @@ test("every test file belongs to a step of the gate or of `deno task cluster`", 
   assert.throws(() => selectSteps(ALL_STEPS, "unit,typo"), /Unknown step "typo"/);
 });
 
+test("the overload simulations are split, so that adding files does not make a process time out", () => {
+  for (const [folder, runtimes] of [["admission", ["deno"]], ["protocol/overload", RUNTIMES]] as const) {
+    const all = testFiles(folder);
+    for (const runtime of runtimes) {
+      const parts = ALL_STEPS.filter(({ name }) => name.endsWith(`(${runtime})`))
+        .map(({ files = [] }) => files).filter((files) => files.some((file) => all.includes(file)));
+      assert.deepEqual(parts.flat().sort(), all);
+      assert.ok(parts.every(({ length }) => length <= 15), `${folder}, ${runtime}`);
+    }
+  }
+});
+
 test("the nightly run uses every runtime for the suites that the gate runs in only one or two", async () => {
   const args = ["run", "-A", "tools/gate/main.ts", "--full", "--list"];
   const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });

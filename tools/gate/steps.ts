@@ -75,6 +75,18 @@ function sharded(title: string, traits: Omit<SuiteTraits, "env">, runtimes = RUN
   );
 }
 
+/** The simulations of an overload take about a minute per file, and `execute()` kills a process after 30 minutes. */
+const MAX_SIMULATION_FILES = 15;
+
+/** Splits the files of such simulations evenly between as many suites as they need. */
+function inParts(title: string, files: readonly string[]): { title: string; files: string[] }[] {
+  const count = Math.ceil(files.length / MAX_SIMULATION_FILES);
+  return Array.from({ length: count }, (_, index) => {
+    const shard = `${index + 1}/${count}`;
+    return { title: `${title} ${shard}`, files: files.filter(sharding(shard)) };
+  });
+}
+
 function install(name: string, runtimes: readonly RuntimeName[]): Step {
   return {
     name,
@@ -133,6 +145,7 @@ const SWEEPS = testFiles(
   "protocol/txn/commit/resolver_faults_test.ts",
 );
 const LOCK_SWEEP = testFiles("protocol/txn/locks/lock_faults_test.ts");
+const OVERLOAD = testFiles("protocol/overload");
 const OWNERSHIP = testFiles("protocol/ownership/buffer_ownership_test.ts");
 const MEMORY = testFiles("protocol/client/memory_cost_test.ts");
 const SIMULATOR = testFiles("simulation/simulator_test.ts");
@@ -160,9 +173,12 @@ function layers(runtime: RuntimeName): Step[] {
     })
   );
   const model = suite("simulation", runtime, { files: except(testFiles("simulation"), SIMULATOR) });
-  const elsewhere = [...SWEEPS, ...OWNERSHIP, ...MEMORY, ...isWhole ? [] : LOCK_SWEEP];
+  const elsewhere = [...SWEEPS, ...OVERLOAD, ...OWNERSHIP, ...MEMORY, ...isWhole ? [] : LOCK_SWEEP];
   return [
     suite("runtime", runtime, { files: [...testFiles("runtime"), ...CLI_COMMANDS], load: MIXED }),
+    ...inParts("protocol under overload", OVERLOAD).map(({ title, files }) =>
+      suite(title, runtime, { files })
+    ),
     suite("protocol", runtime, { files: except(testFiles("protocol"), elsewhere) }),
     ...isWhole ? [...contracts, model] : [],
     suite("unit", runtime, { files: testFiles("unit", "types") }),
@@ -188,7 +204,7 @@ const QUICK_TESTS: readonly Step[] = [
   ...RUNTIMES.map(demo),
 ];
 
-/** What needs only Node and npm, and takes at most five minutes on two cores. */
+/** What needs only Node and npm. */
 export const QUICK_STEPS: readonly Step[] = [...CHECKS, ...QUICK_TESTS];
 
 /** The full gate. */
@@ -197,7 +213,9 @@ export const ALL_STEPS: readonly Step[] = [
   install(INSTALLED_OLD, ["oldestNode"]),
   buildGo(),
   ...QUICK_TESTS,
-  ...once("admission contract", { files: testFiles("admission") }),
+  ...inParts("admission contract", testFiles("admission")).flatMap(({ title, files }) =>
+    once(title, { files })
+  ),
   suite("chaos", "deno", { files: testFiles("chaos/data_dir_test.ts"), load: MIXED }),
   ...sharded("contract on ports", { files: testFiles("contract/ports_test.ts"), load: WAITING }),
   suite("contract on 8.5", "deno", { files: testFiles("contract/playground_lts_test.ts"), load: WAITING }),
