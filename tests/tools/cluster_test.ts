@@ -32,13 +32,17 @@ interface StubBinaries extends AsyncDisposable {
   run(...args: string[]): ReturnType<typeof execute>;
 }
 
+async function writeScripts(folder: string, scripts: Record<string, string>): Promise<void> {
+  for (const [name, script] of Object.entries(scripts)) {
+    await writeFile(join(folder, name), `#!/usr/bin/env bash\n${script}\n`, { mode: 0o755 });
+  }
+}
+
 async function createStubBinaries(
   env = (folder: string): object => ({ TIKV_BIN: folder }),
 ): Promise<StubBinaries> {
   const folder = await mkdtemp(join(tmpdir(), "tikv-bin-"));
-  for (const [name, script] of Object.entries(STUB_SCRIPTS)) {
-    await writeFile(join(folder, name), `#!/usr/bin/env bash\n${script}\n`, { mode: 0o755 });
-  }
+  await writeScripts(folder, STUB_SCRIPTS);
   const run = (...args: string[]) =>
     execute(Deno.execPath(), ["run", "-A", "tools/cluster/main.ts", ...args], {
       env: {
@@ -75,6 +79,28 @@ test("cluster up starts the TiUP binaries and prints the PD address, and cluster
   assert.equal((await bin.run("down")).code, 0);
   await assert.rejects(Deno.connect(pd), Deno.errors.ConnectionRefused);
   assert.equal((await bin.run("down")).code, 0);
+});
+
+test("a store starts only once PD serves timestamps, because TiKV panics without one", async () => {
+  await using bin = await createStubBinaries();
+  const [script, marker] = [join(bin.folder, "slow_tso.ts"), join(bin.folder, "tso-is-ready")];
+  await writeFile(
+    script,
+    `import { Playground } from "${import.meta.resolve("../../src/playground/mod.ts")}";
+    const cluster = await Playground.start({ ports: { pdPort: Number(Deno.args[0]) } });
+    setTimeout(() => Deno.writeTextFileSync(${JSON.stringify(marker)}, ""), 3_000);
+    cluster.stallTso(3_500);`,
+  );
+  const scripts = {
+    "pd-server": STUB_SCRIPTS["pd-server"].replace(
+      /run -A .*/,
+      `run -A -c "${ROOT}/deno.json" "${script}" "$port"`,
+    ),
+    "tikv-server": `[ -e "${marker}" ] || exit 1\n${STUB_SCRIPTS["tikv-server"]}`,
+  };
+  await writeScripts(bin.folder, scripts);
+  const { code, text } = await bin.run("up", "--stores", "1");
+  assert.equal(code, 0, text);
 });
 
 test("cluster smoke runs the contract suite in each runtime on the binaries of TIKV_BIN", async () => {

@@ -49,6 +49,8 @@ export class LocalCluster {
       // In microservice mode the members wait for a TSO server.
       if (spec.hasServices) await cluster.#startServices();
       await cluster.#waitUntil("PD has a leader", (pd) => pd.http("GET", "/pd/api/v1/leader"));
+      // TiKV panics if its first request for a timestamp fails.
+      await cluster.#waitUntil("PD serves timestamps", (pd) => pd.timestamp());
       await cluster.#startStores();
       await cluster.ready();
       if (spec.apiVersion === "v2") {
