@@ -59,7 +59,9 @@ export class Nodes {
       isRunning: true,
     };
     const scope = { cluster: this.#cluster, member: server, disconnect: () => node.disconnect() };
-    const node: Node = new Node(this.#environment, createMicroservice(kind, scope));
+    const node: Node = new Node(this.#environment, createMicroservice(kind, scope), {
+      rejectsInvalidTimeout: true,
+    });
     this.#services.set(name, node);
     await node.start(`${name}.playground:3379`, 0);
     server.address = node.address;

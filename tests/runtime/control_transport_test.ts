@@ -6,16 +6,25 @@ import { test } from "node:test";
 import { createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { PD } from "../../gen/pdpb_pb.ts";
+import { ResourceManager } from "../../gen/resource_manager_pb.ts";
+import { TSO } from "../../gen/tsopb_pb.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 
 async function withTransport(body: (transport: Transport, address: string) => Promise<void>): Promise<void> {
   await using cluster = await Playground.start({ ports: {} });
   const [address = assert.fail()] = cluster.pdAddresses;
+  await withTransportTo(address, (transport) => body(transport, address));
+}
+
+async function withTransportTo(
+  address: string,
+  body: (transport: Transport) => Promise<void>,
+): Promise<void> {
   const baseUrl = `http://${address}`;
   const sessionManager = new Http2SessionManager(baseUrl);
   try {
-    await body(createGrpcTransport({ baseUrl, sessionManager }), address);
+    await body(createGrpcTransport({ baseUrl, sessionManager }));
   } finally {
     sessionManager.abort();
   }
@@ -29,6 +38,26 @@ test("the playground's PD rejects a timeout with a fraction or more than eight d
       await assert.rejects(pd.getMembers({}, { timeoutMs }), /HTTP 400/);
     }
   });
+});
+
+test("the playground's microservices reject such timeouts too", async () => {
+  await using cluster = await Playground.start({ ports: {}, services: {} });
+  const calls = {
+    tso: (transport: Transport, timeoutMs: number) =>
+      createClient(TSO, transport).findGroupByKeyspaceID({}, { timeoutMs }),
+    resource_manager: (transport: Transport, timeoutMs: number) =>
+      createClient(ResourceManager, transport).listResourceGroups({}, { timeoutMs }),
+  };
+  for (const [kind, call] of Object.entries(calls)) {
+    const { address } = cluster.services.servers().find((server) => server.kind === kind) ??
+      assert.fail(kind);
+    await withTransportTo(address, async (transport) => {
+      await call(transport, 99_999_999);
+      for (const timeoutMs of [60_000.5, 100_000_000]) {
+        await assert.rejects(call(transport, timeoutMs), /HTTP 400/);
+      }
+    });
+  }
 });
 
 test("a control transport gets only timeouts that PD accepts", async () => {
