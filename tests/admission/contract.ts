@@ -87,11 +87,18 @@ function* overload({ scene, on, off }: Comparison): Iterable<string> {
 
 function* fairness({ scene, on }: Comparison): Iterable<string> {
   if (scene.theme !== "overload") return;
-  const shares = scene.clients.slice(0, -1).map((_, client) =>
-    servedRequests(scene, on.calls.filter(({ load }) => load.client === client))
+  const clients = scene.clients.length - 1;
+  const least = leastShare(scene, on.calls, clients);
+  if (least < 0.5) yield `one of ${clients} clients gets ${least.toFixed(2)} of an equal share`;
+}
+
+/** The lowest goodput of the first `clients` clients, as a part of an equal share. */
+export function leastShare(scene: Scene, calls: readonly Call[], clients: number): number {
+  const shares = Array.from(
+    { length: clients },
+    (_, client) => servedRequests(scene, calls.filter(({ load }) => load.client === client)),
   );
-  const least = Math.min(...shares) * shares.length / shares.reduce((sum, share) => sum + share);
-  if (least < 0.5) yield `one of ${shares.length} clients gets ${least.toFixed(2)} of an equal share`;
+  return Math.min(...shares) * clients / shares.reduce((sum, share) => sum + share);
 }
 
 function* priority({ on }: Comparison): Iterable<string> {

@@ -21,8 +21,6 @@ export interface StoreHistory {
 export class BaseLatency {
   /** Never above the latest latency. */
   ms: number = Infinity;
-  /** The lowest latency of any interval. */
-  lowestMs: number = Infinity;
   /** The highest latency since `mark()`. */
   #highestMs = 0;
   /** See `adopt()`, and for how many intervals the latency has been far below that. */
@@ -61,7 +59,6 @@ export class BaseLatency {
     this.#lowIntervals = latencyMs < this.#adoptedMs * FALL_RATIO ? this.#lowIntervals + 1 : 0;
     if (this.#lowIntervals >= SETTLED_INTERVALS) this.#adoptedMs = 0;
     this.ms = Math.min(Math.max(this.ms, this.#adoptedMs), latencyMs);
-    this.lowestMs = Math.min(this.lowestMs, latencyMs);
     this.#highestMs = Math.max(this.#highestMs, latencyMs);
     this.#previousRate = load / latencyMs;
   }

@@ -5,7 +5,6 @@
 import type { Descriptor } from "../commands/descriptor.ts";
 import { Arrivals } from "./arrivals.ts";
 import { Flow, type Sample } from "./flow.ts";
-import { LowestLatency } from "./lowest_latency.ts";
 import {
   HEADROOM,
   INTERVALS_PER_ROUND_TRIP,
@@ -59,7 +58,6 @@ export class Estimator {
   #settledBaseMs = Infinity;
   /** The latest consecutive intervals without a queue, and their lowest base. */
   readonly #unqueued = { intervals: 0, baseMs: Infinity };
-  readonly #lowest = new LowestLatency();
   #lowestReadMs = Infinity;
   #startedAt = -Infinity;
   /** The responses per millisecond of the latest intervals, oldest first. */
@@ -72,8 +70,7 @@ export class Estimator {
 
   /** The latency that is known not to be a queue. An unsettled base may be that of an overload that this client joined. */
   get floorMs(): number {
-    const settledMs = Math.min(this.#settledBaseMs, this.#lowest.settledMs);
-    const lowestMs = settledMs < Infinity ? settledMs : this.distanceMs();
+    const lowestMs = this.#settledBaseMs < Infinity ? this.#settledBaseMs : this.distanceMs();
     return Math.min(Math.max(lowestMs, this.slowLinkMs), this.baseMs);
   }
 
@@ -154,9 +151,8 @@ export class Estimator {
     for (const flow of this.#flows) flow?.base.mark();
   }
 
-  /** The flows' bases change with the next interval. */
-  adoptBase(budgetMs: number): void {
-    this.#lowest.onAdopted(this.latencyMs, budgetMs);
+  /** Takes effect with the next interval. */
+  adoptBase(): void {
     for (const flow of this.#flows) flow?.base.adopt();
   }
 
@@ -234,7 +230,7 @@ export class Estimator {
   }
 
   #measureMeans(): void {
-    let [weight, latencyMs, jitterMs, baseMs, lowestMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0, 0, 0, 0];
+    let [weight, latencyMs, jitterMs, baseMs, load, sentAt, serviceMs] = [0, 0, 0, 0, 0, 0, 0];
     for (const flow of this.#flows) {
       if (flow === undefined || flow.load === 0) continue;
       // Most of the pending lock requests may be waiting for a lock, so only the served ones count.
@@ -242,7 +238,6 @@ export class Estimator {
       const count = flow.weigh(Math.min(flow.peak, maxCount), this.intervalMs);
       weight += count;
       baseMs += count * flow.base.ms;
-      lowestMs += count * flow.base.lowestMs;
       latencyMs += count * flow.latencyMs;
       jitterMs += count * flow.jitterMs;
       load += count * flow.load;
@@ -255,7 +250,6 @@ export class Estimator {
     this.load = load / weight;
     this.sentAt = sentAt / weight;
     this.rate = weight / serviceMs;
-    this.#lowest.observe(this.latencyMs, lowestMs / weight, this.rate);
   }
 
   /** Reads that were sent before the latest writes and served earlier say nothing, because a shared queue may have grown. */

@@ -194,7 +194,7 @@ export class Limit {
   #adopt(now: number): void {
     // A latency that has outgrown an adopted one is a growing queue, in which a higher rate would cause timeouts.
     const hasGrown = this.hasAdopted;
-    this.#estimator.adoptBase(this.#budget.ms);
+    this.#estimator.adoptBase();
     this.#adoptedMs = this.#latencyMs;
     if (this.#isDraining) this.#drains.onDrainFailed(this.#adoptedMs);
     if (this.#isInBriefDrain) {
