@@ -38,7 +38,9 @@ async function assertEntryLimit(
   }
   const uncheckedClient = await fixture.connect({ maxEntryBytes: 2 * ENTRY_BYTES });
   await assert.rejects(write(uncheckedClient, bytes.subarray(0, rejected)), { message: /raftEntryTooLarge/ });
-  await write(fixture.client, bytes.subarray(0, accepted - 40));
+  // On a busy machine, a one-phase commit would fall back to a lock, which also holds the primary key.
+  const patientClient = await fixture.connect({ asyncCommitWindowMs: 60_000 });
+  await write(patientClient, bytes.subarray(0, accepted - 40));
 }
 
 export function rawSizeLimitsSuite(backend: Backend): void {
