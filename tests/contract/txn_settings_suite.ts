@@ -102,6 +102,7 @@ export function txnSettingsSuite(backend: Backend): void {
       const { client, requestsOf } = await recordingClient(fixture, {
         commitBatchBytes: 1024 * 1024,
         timeoutMs: 120_000,
+        attemptTimeoutMs: 30_000,
       });
       const entries = Object.fromEntries(Array.from({ length: 5_200 }, (_, index) => [`${index}`, "v"]));
       await commit({ ...fixture, client }, entries, { commit: "2pc" });
