@@ -48,14 +48,17 @@ test("every test file belongs to a step of the gate or of `deno task cluster`", 
 });
 
 test("the overload simulations are split, so that adding files does not make a process time out", () => {
-  for (const [folder, runtimes] of [["admission", ["deno"]], ["protocol/overload", RUNTIMES]] as const) {
+  const rows = [["admission", /\(deno\)$/], ["protocol/overload", /\(deno\)$/], [
+    "protocol/overload",
+    /\((bun|node)\)$/,
+  ]] as const;
+  for (const [folder, runtimes] of rows) {
     const all = testFiles(folder);
-    for (const runtime of runtimes) {
-      const parts = ALL_STEPS.filter(({ name }) => name.endsWith(`(${runtime})`))
-        .map(({ files = [] }) => files).filter((files) => files.some((file) => all.includes(file)));
-      assert.deepEqual(parts.flat().sort(), all);
-      assert.ok(parts.every(({ length }) => length <= 15), `${folder}, ${runtime}`);
-    }
+    const parts = ALL_STEPS.filter(({ name }) => runtimes.test(name))
+      .map(({ files = [] }) => files).filter((files) => files.some((file) => all.includes(file)));
+    // The nightly run repeats them in more runtimes.
+    assert.deepEqual([...new Set(parts.flat())].sort(), all);
+    assert.ok(parts.every(({ length }) => length <= 15), `${folder}, ${runtimes}`);
   }
 });
 
@@ -64,7 +67,8 @@ test("the nightly run uses every runtime for the suites that the gate runs in on
   const { text } = await execute(Deno.execPath(), args, { env: { TIKV_MATRIX: "full" } });
   const shardTitles = ["contract in memory 1/2", "contract in memory 2/2"];
   const checkers = ["Porcupine and replay", "Elle"];
-  for (const title of [...shardTitles, "simulation", "simulator", "fault points", ...checkers]) {
+  const overload = ["protocol under overload 1/2", "protocol under overload 2/2"];
+  for (const title of [...shardTitles, ...overload, "simulation", "simulator", "fault points", ...checkers]) {
     for (const runtime of RUNTIMES) {
       assert.ok(text.includes(`\n${title} (${runtime})`), `${title}, ${runtime}`);
     }

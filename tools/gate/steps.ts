@@ -173,12 +173,13 @@ function layers(runtime: RuntimeName): Step[] {
     })
   );
   const model = suite("simulation", runtime, { files: except(testFiles("simulation"), SIMULATOR) });
+  // Bun and Node repeat these between them.
+  const overload = inParts("protocol under overload", OVERLOAD)
+    .filter(sharding(isWhole ? "1/1" : runtime === "bun" ? "1/2" : "2/2"));
   const elsewhere = [...SWEEPS, ...OVERLOAD, ...OWNERSHIP, ...MEMORY, ...isWhole ? [] : LOCK_SWEEP];
   return [
     suite("runtime", runtime, { files: [...testFiles("runtime"), ...CLI_COMMANDS], load: MIXED }),
-    ...inParts("protocol under overload", OVERLOAD).map(({ title, files }) =>
-      suite(title, runtime, { files })
-    ),
+    ...overload.map(({ title, files }) => suite(title, runtime, { files })),
     suite("protocol", runtime, { files: except(testFiles("protocol"), elsewhere) }),
     ...isWhole ? [...contracts, model] : [],
     suite("unit", runtime, { files: testFiles("unit", "types") }),
