@@ -33,6 +33,7 @@ export class Admission {
       backlog: (now) => ({
         pending: this.#lanes.reduce((sum, { pending }) => sum + pending, 0),
         inOrderMs: this.#lanes.reduce((ms, lane) => Math.max(ms, lane.inOrderMs(now)), 0),
+        isPredictable: this.#lanes.every((lane) => lane.isIdle || lane.isPredictable),
       }),
     });
     deps.calls.onLateCall = (startedAt) => fixedCallers.onLateCall(startedAt);

@@ -9,8 +9,16 @@ import { RANKS, type Waiter } from "./waiter.ts";
 export interface FixedCallersDeps {
   /** The pending calls of the whole client. */
   readonly callers: () => number;
-  /** The requests that are pending in all lanes, and the highest `Lane.inOrderMs()`. */
-  readonly backlog: (now: number) => { readonly pending: number; readonly inOrderMs: number };
+  readonly backlog: (now: number) => CallersBacklog;
+}
+
+export interface CallersBacklog {
+  /** The requests that are pending in all lanes. */
+  readonly pending: number;
+  /** The highest `Lane.inOrderMs()`. */
+  readonly inOrderMs: number;
+  /** Whether every busy lane is predictable; see `Lane`. */
+  readonly isPredictable: boolean;
 }
 
 export class FixedCallers {
@@ -23,6 +31,8 @@ export class FixedCallers {
   #level = { callers: 0, periods: 0 };
   /** A moving mean of `inOrderMs` as a part of the timeout. */
   #usedTime = 1;
+  /** The latest consecutive periods with a predictable `inOrderMs` within the timeout. That is 0 if nothing waits. */
+  #fittingPeriods = 0;
   /** The number of callers that the latest periods in order have not exceeded by more than noise, and how many those are. */
   #ordered = { callers: 0, periods: 0 };
   /** How many of the calls that are served in order have run out of time, within about a timeout. */
@@ -34,7 +44,7 @@ export class FixedCallers {
     this.#deps = deps;
   }
 
-  /** Whether the order has lasted for some time without the growth that it causes in an overload. */
+  /** Whether the order has lasted with time to spare, and without the growth that it causes in an overload. */
   get isConfirmed(): boolean {
     return this.#ordered.periods > LEVEL_PERIODS;
   }
@@ -73,7 +83,7 @@ export class FixedCallers {
   #endPeriod(now: number): void {
     const { startedAt, callers, previousCallers, timeoutMs } = this.#period;
     const { callers: level, periods } = this.#level;
-    const { pending, inOrderMs } = this.#deps.backlog(now);
+    const { pending, inOrderMs, isPredictable } = this.#deps.backlog(now);
     const wasInOrder = this.#inOrderSince < Infinity;
     // Calls that are pending for other reasons, such as a long callback, must not widen the tolerances.
     const size = Math.min(pending, level);
@@ -85,14 +95,19 @@ export class FixedCallers {
     this.#level = isSame ? { callers: level, periods: periods + 1 } : { callers, periods: 1 };
     const usedTime = Math.min(NOISE, inOrderMs / timeoutMs);
     if (inOrderMs > 0) this.#usedTime += (usedTime - this.#usedTime) / LEVEL_PERIODS;
-    const fits = this.#usedTime * (wasInOrder ? NOISE : HEADROOM) < 1;
+    this.#fittingPeriods = isPredictable && usedTime < 1 ? this.#fittingPeriods + 1 : 0;
+    // Callers that only just fit would otherwise be rejected for as long as they run.
+    const hasKeptFitting = this.#fittingPeriods >= LEVEL_PERIODS && this.#usedTime * Math.sqrt(NOISE) < 1;
+    const fits = hasKeptFitting || this.#usedTime * (wasInOrder ? NOISE : HEADROOM) < 1;
     const haveTime = this.#level.periods >= LEVEL_PERIODS && fits && this.#lateCalls <= noise;
     // The backlog of an overload that has been taken for a pool grows more slowly than that of a new spike.
     const isSpike = callers > previousCallers + tolerance;
     if (wasInOrder && !haveTime && !hasFallen) this.#onMistake(timeoutMs, isSpike, now);
     const isInOrder = haveTime && (wasInOrder || this.#sinceMistake(timeoutMs, now) > this.#mistake.backoff);
     this.#inOrderSince = isInOrder ? Math.min(this.#inOrderSince, now) : Infinity;
-    if (isInOrder && callers <= this.#ordered.callers + noise) this.#ordered.periods++;
+    // A confirmation can lift a limit, so a wrong one would take the shares of other clients.
+    const hasReserve = this.#usedTime * NOISE < 1;
+    if (isInOrder && hasReserve && callers <= this.#ordered.callers + noise) this.#ordered.periods++;
     else this.#ordered = { callers: isInOrder ? callers : this.#level.callers, periods: 0 };
     this.#lateCalls *= isInOrder ? 1 - 1 / PERIODS_PER_TIMEOUT : 0;
     this.#period = { startedAt: now, callers: 0, previousCallers: callers, timeoutMs: Infinity };

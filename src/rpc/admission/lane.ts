@@ -241,6 +241,11 @@ export class Lane implements Outlet<WaitingRequest> {
     return ms * meanRoundTrips + elsewhereMs;
   }
 
+  /** Whether `inOrderMs()` is precise: calls have one round trip, and no long queue of other clients varies their rate. */
+  get isPredictable(): boolean {
+    return this.#transactions.shortCalls === "all" && 2 * this.estimator.latencyMs < this.window.budget.ms;
+  }
+
   onRejected(waiter: WaitingRequest): void {
     if (this.#transactions.shortCalls === "all" || !mayBeLonger(waiter)) return;
     // A first read can be that of a longer transaction even if most calls are short.
