@@ -161,7 +161,7 @@ class Callers {
   now = 0;
   readonly detector = new FixedCallers({
     callers: () => this.count,
-    backlog: () => ({ pending: 100, inOrderMs: 500, isPredictable: true }),
+    backlog: () => ({ pending: 100, inOrderMs: 500, isPredictable: false }),
   });
 
   wait(timeouts: number, timeoutMs: number): void {

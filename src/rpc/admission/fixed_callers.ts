@@ -31,7 +31,7 @@ export class FixedCallers {
   #level = { callers: 0, periods: 0 };
   /** A moving mean of `inOrderMs` as a part of the timeout. */
   #usedTime = 1;
-  /** The latest consecutive periods with a predictable `inOrderMs` within the timeout. That is 0 if nothing waits. */
+  /** The latest consecutive periods with a predictable `inOrderMs` within the timeout, even if nothing waited. */
   #fittingPeriods = 0;
   /** The number of callers that the latest periods in order have not exceeded by more than noise, and how many those are. */
   #ordered = { callers: 0, periods: 0 };
