@@ -8,7 +8,7 @@ import { FixedCallers } from "../../src/rpc/admission/fixed_callers.ts";
 import { RANKS, type Waiter } from "../../src/rpc/admission/waiter.ts";
 import { countOk, medianLatency } from "./contract.ts";
 import { runScene } from "./run.ts";
-import { type Scene, type Workload, WORKLOADS } from "./scene.ts";
+import { Draw, type Scene, type Workload, WORKLOADS } from "./scene.ts";
 import { StoreMix } from "./store_mix.ts";
 import { describeComparison } from "./timeline.ts";
 
@@ -209,5 +209,31 @@ test("a pool that has grown slightly is confirmed again once it stops growing", 
     assert.ok(!callers.detector.isConfirmed, `just after ${step} more callers`);
     callers.wait(1, 1_000);
     assert.ok(callers.detector.isConfirmed, `one timeout after ${step} more callers`);
+  }
+});
+
+test("the order and its confirmation each need their own reserve", () => {
+  const draw = new Draw(1);
+  for (let pool = 0; pool < 400; pool++) {
+    const [timeoutMs, usedTime, isPredictable] = [
+      draw.log(300, 60_000),
+      draw.between(0.6, 1.1),
+      draw.chance(0.5),
+    ];
+    const detector = new FixedCallers({
+      callers: () => 100,
+      backlog: () => ({ pending: 100, inOrderMs: usedTime * timeoutMs, isPredictable }),
+    });
+    let isInOrder = false;
+    for (let now = 0; now < 20 * timeoutMs; now += timeoutMs / 7) {
+      const waiter = { rank: RANKS.normal, startedAt: now, orderAt: now, expiresAt: now + timeoutMs };
+      isInOrder = detector.onWait(waiter as Waiter, now) < now;
+    }
+    const fits = usedTime * (isPredictable ? Math.sqrt(1.15) : 1.3) < 1;
+    assert.deepEqual(
+      { isInOrder, isConfirmed: detector.isConfirmed },
+      { isInOrder: fits, isConfirmed: fits && usedTime * 1.15 < 1 },
+      JSON.stringify({ usedTime, isPredictable }),
+    );
   }
 });
