@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A fixed number of callers replaces each rejected call, so its rejections could sustain themselves. In these scenes,
+// A fixed number of callers replaces each rejected call, so its rejections could sustain themselves. In most scenes,
 // the trouble begins before the callers have reached a steady state.
 
 import assert from "node:assert/strict";
@@ -116,6 +116,27 @@ for (let seed = 1010; seed <= 1021; seed++) {
   test(`callers regain their share beside a client that never yields (seed ${seed})`, SLOW, async () => {
     const pool = new Pool(seed, 18);
     await assertRecovers({ ...pool.troubled(2), clients: [true, false] }, 14 * pool.timeoutMs);
+  });
+}
+
+// The latency still rises in the last period before the trouble, which must nevertheless count as a steady state.
+for (const seed of [1, 2, 3, 4, 10]) {
+  test(`callers recover from trouble soon after a neighbor has joined (seed ${seed})`, SLOW, async () => {
+    const mix = new StoreMix(
+      seed * 7_919,
+      (draw) => ({ timeoutMs: draw.log(1_000, 5_000), perTimeout: draw.log(60, 110), timeouts: 12 }),
+    );
+    const { draw, timeoutMs } = mix;
+    const workload = draw.pick(["raw put", "write", "raw get"]);
+    const [size, ownShare, from] = [draw.between(0.7, 0.9), draw.between(0.45, 0.7), draw.between(3.1, 4.1)];
+    const neighbor = { ...mix.callers(workload, size * (1 - ownShare), 2), client: 1 };
+    const scene = mix.scene([mix.callers(workload, size * ownShare), neighbor]);
+    const period = { from: from * timeoutMs, to: (from + draw.between(0.5, 1)) * timeoutMs };
+    const step = { ...period, delayMs: timeoutMs * draw.between(0.4, 1.2), slowdown: 1 };
+    await assertRecovers(
+      { ...scene, clients: [true, false], disturbance: { kind: "latency step", ...step } },
+      8 * timeoutMs,
+    );
   });
 }
 
