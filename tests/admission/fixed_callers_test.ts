@@ -90,6 +90,24 @@ for (let seed = 401; seed <= 416; seed++) {
   );
 }
 
+// The order is tried in vain while the callers barely fit, which must not delay it once they have plenty of time.
+for (let seed = 1; seed <= 16; seed++) {
+  test(`callers succeed again soon after their number is reduced (seed ${seed})`, SLOW, async () => {
+    const mix = new StoreMix(
+      seed * 7_919,
+      (draw) => ({ timeoutMs: draw.log(600, 3_000), perTimeout: draw.log(60, 150), timeouts: 22 }),
+    );
+    const { draw, timeoutMs } = mix;
+    const workload = draw.pick(["raw put", "raw get", "write"]);
+    const scene = mix.scene([
+      mix.callers(workload, 0.6),
+      mix.callers(workload, draw.between(0.28, 0.4), 0, 14),
+      mix.calls(workload, 2, 0, 1.5),
+    ]);
+    await assertRecovers({ ...scene, variability: draw.between(0, 1) }, 18 * timeoutMs);
+  });
+}
+
 for (let seed = 41; seed <= 48; seed++) {
   test(
     `repeated spikes do not delay the recovery of callers that have time (seed ${seed})`,

@@ -3,6 +3,7 @@
 // first, the same few callers take every turn, so the rejections of the others would never end. See
 // `docs/contributing/admission.md`.
 
+import { OrderBackoff } from "./order_backoff.ts";
 import { HEADROOM, NOISE } from "./thresholds.ts";
 import { RANKS, type Waiter } from "./waiter.ts";
 
@@ -37,8 +38,11 @@ export class FixedCallers {
   #ordered = { callers: 0, periods: 0 };
   /** How many of the calls that are served in order have run out of time, within about a timeout. */
   #lateCalls = 0;
-  /** When the order last proved to be a mistake, the timeout of its calls, and for how many timeouts it is not retried. */
-  #mistake = { at: -Infinity, timeoutMs: 0, backoff: 0 };
+  /** Whether the current order has had the full reserve at any time. */
+  #hadFullReserve = false;
+  /** The first counts all mistakes. Callers that barely fit must not delay an order with the full reserve, which has its own. */
+  readonly #backoff = new OrderBackoff();
+  readonly #fullReserveBackoff = new OrderBackoff();
 
   constructor(deps: FixedCallersDeps) {
     this.#deps = deps;
@@ -76,8 +80,7 @@ export class FixedCallers {
 
   /** Whether a mistaken order has only postponed the rejections of a queue that had its last one at `rejectedAt`. */
   hasPostponed(rejectedAt: number, now: number): boolean {
-    const { at, timeoutMs } = this.#mistake;
-    return rejectedAt < at && at - rejectedAt < timeoutMs && now - at < timeoutMs;
+    return this.#backoff.hasMistakeAfter(rejectedAt, now);
   }
 
   #endPeriod(now: number): void {
@@ -98,32 +101,25 @@ export class FixedCallers {
     this.#fittingPeriods = isPredictable && usedTime < 1 ? this.#fittingPeriods + 1 : 0;
     // Callers that only just fit would otherwise be rejected for as long as they run.
     const hasKeptFitting = this.#fittingPeriods >= LEVEL_PERIODS && this.#usedTime * Math.sqrt(NOISE) < 1;
-    const fits = hasKeptFitting || this.#usedTime * (wasInOrder ? NOISE : HEADROOM) < 1;
+    const hasFullReserve = this.#usedTime * HEADROOM < 1;
+    const hasReserve = this.#usedTime * NOISE < 1;
+    const fits = hasKeptFitting || (wasInOrder ? hasReserve : hasFullReserve);
     const haveTime = this.#level.periods >= LEVEL_PERIODS && fits && this.#lateCalls <= noise;
     // The backlog of an overload that has been taken for a pool grows more slowly than that of a new spike.
     const isSpike = callers > previousCallers + tolerance;
-    if (wasInOrder && !haveTime && !hasFallen) this.#onMistake(timeoutMs, isSpike, now);
-    const isInOrder = haveTime && (wasInOrder || this.#sinceMistake(timeoutMs, now) > this.#mistake.backoff);
+    if (wasInOrder && !haveTime && !hasFallen) {
+      this.#backoff.onMistake(timeoutMs, isSpike, now);
+      if (this.#hadFullReserve) this.#fullReserveBackoff.onMistake(timeoutMs, isSpike, now);
+    }
+    const backoff = hasFullReserve ? this.#fullReserveBackoff : this.#backoff;
+    const isInOrder = haveTime && (wasInOrder || backoff.hasEnded(timeoutMs, now));
+    this.#hadFullReserve = isInOrder && (this.#hadFullReserve || hasFullReserve);
     this.#inOrderSince = isInOrder ? Math.min(this.#inOrderSince, now) : Infinity;
     // A confirmation can lift a limit, so a wrong one would take the shares of other clients.
-    const hasReserve = this.#usedTime * NOISE < 1;
     if (isInOrder && hasReserve && callers <= this.#ordered.callers + noise) this.#ordered.periods++;
     else this.#ordered = { callers: isInOrder ? callers : this.#level.callers, periods: 0 };
     this.#lateCalls *= isInOrder ? 1 - 1 / PERIODS_PER_TIMEOUT : 0;
     this.#period = { startedAt: now, callers: 0, previousCallers: callers, timeoutMs: Infinity };
-  }
-
-  /** Calls that fail in order have used the store in vain, so a load for which the order is wrong must rarely get it. */
-  #onMistake(timeoutMs: number, isSpike: boolean, now: number): void {
-    const { backoff } = this.#mistake;
-    const isRepeated = !isSpike && this.#sinceMistake(timeoutMs, now) < backoff + BACKOFF_GROWTH;
-    const nextBackoff = isRepeated ? Math.min(backoff * BACKOFF_GROWTH, MAX_BACKOFF) : 1;
-    this.#mistake = { at: now, timeoutMs, backoff: nextBackoff };
-  }
-
-  /** The timeouts since the last mistake. Later calls with a longer timeout do not prolong its effect. */
-  #sinceMistake(timeoutMs: number, now: number): number {
-    return (now - this.#mistake.at) / Math.min(this.#mistake.timeoutMs, timeoutMs);
   }
 }
 
@@ -131,8 +127,5 @@ const PERIODS_PER_TIMEOUT = 8;
 const LEVEL_PERIODS = 4;
 /** Standard deviations of the number of calls that random arrivals leave pending. */
 const DEVIATIONS = 1 / 4;
-/** In timeouts. */
-const MAX_BACKOFF = 16;
-const BACKOFF_GROWTH = 4;
 /** Keeps the reversed start times close together. */
 const ORDER_SCALE = 0.001;

@@ -241,7 +241,7 @@ export class Lane implements Outlet<WaitingRequest> {
     return ms * meanRoundTrips + elsewhereMs;
   }
 
-  /** Whether `inOrderMs()` is precise: calls have one round trip, and no long queue of other clients varies their rate. */
+  /** Whether `inOrderMs()` varies little: calls have about one round trip, and the store has no long queue of other clients. */
   get isPredictable(): boolean {
     return this.#transactions.shortCalls === "all" && 2 * this.estimator.latencyMs < this.window.budget.ms;
   }
