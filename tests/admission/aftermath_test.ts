@@ -145,3 +145,24 @@ for (const seed of [...Array.from({ length: 16 }, (_, index) => index + 1), DIST
     assert.equal(countOk(later), later.length);
   });
 }
+
+// The timeouts start a limit with only a few probes in flight, from which a window on a slow link would hardly grow.
+for (let seed = 1; seed <= 8; seed++) {
+  test(`a new client recovers if its latency stays high after timeouts (seed ${seed})`, SLOW, async () => {
+    const draw = new Draw(seed * 7_919);
+    const timeoutMs = draw.log(600, 2_000);
+    const rate = draw.log(60, 120) * 1_000 / timeoutMs;
+    const to = 10 * timeoutMs;
+    const scene = sceneOf({
+      ...{ seed, clients: [true], roundTripMs: timeoutMs * draw.log(0.01, 0.05), capacity: 6 * rate, to },
+      disturbance: {
+        ...{ kind: "latency step", from: timeoutMs * draw.between(0.3, 0.7), to, slowdown: 1 },
+        delayMs: 1.3 * timeoutMs,
+        changesEveryMs: timeoutMs * draw.between(1, 1.2),
+        strengths: [1, ...Array(10).fill(draw.between(0.45, 0.6))],
+      },
+    }, { workload: "raw put", timeoutMs, pace: { rate } });
+    const later = (await runScene(scene, true)).calls.filter(({ startedAt }) => startedAt > 7 * timeoutMs);
+    assert.equal(countOk(later), later.length);
+  });
+}
