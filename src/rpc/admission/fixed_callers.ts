@@ -32,6 +32,8 @@ export class FixedCallers {
   #level = { callers: 0, periods: 0 };
   /** A moving mean of `inOrderMs` as a part of the timeout. */
   #usedTime = 1;
+  /** The latest consecutive periods with a predictable `inOrderMs` within the timeout, even if nothing waited. */
+  #fittingPeriods = 0;
   /** The number of callers that the latest periods in order have not exceeded by more than noise, and how many those are. */
   #ordered = { callers: 0, periods: 0 };
   /** How many of the calls that are served in order have run out of time, within about a timeout. */
@@ -96,11 +98,12 @@ export class FixedCallers {
     this.#level = isSame ? { callers: level, periods: periods + 1 } : { callers, periods: 1 };
     const usedTime = Math.min(NOISE, inOrderMs / timeoutMs);
     if (inOrderMs > 0) this.#usedTime += (usedTime - this.#usedTime) / LEVEL_PERIODS;
+    this.#fittingPeriods = isPredictable && usedTime < 1 ? this.#fittingPeriods + 1 : 0;
     // Callers that only just fit would otherwise be rejected for as long as they run.
-    const fitsBarely = isPredictable && this.#usedTime * Math.sqrt(NOISE) < 1;
+    const hasKeptFitting = this.#fittingPeriods >= LEVEL_PERIODS && this.#usedTime * Math.sqrt(NOISE) < 1;
     const hasFullReserve = this.#usedTime * HEADROOM < 1;
     const hasReserve = this.#usedTime * NOISE < 1;
-    const fits = fitsBarely || (wasInOrder ? hasReserve : hasFullReserve);
+    const fits = hasKeptFitting || (wasInOrder ? hasReserve : hasFullReserve);
     const haveTime = this.#level.periods >= LEVEL_PERIODS && fits && this.#lateCalls <= noise;
     // The backlog of an overload that has been taken for a pool grows more slowly than that of a new spike.
     const isSpike = callers > previousCallers + tolerance;
